@@ -1,8 +1,4 @@
-//! Owner statistics: data that only a target's owner has, sent on request and never replicated.
-//!
-//! An [`OwnerStats`] combines the prober's recent results with the node's streak counters. It is
-//! encoded as tagged fields. Unknown fields are skipped, and every length is checked against the
-//! input.
+//! [`OwnerStats`] and their encoding as tagged fields. Unknown fields are skipped.
 
 mod job;
 pub(crate) mod requests;
@@ -41,59 +37,46 @@ pub struct Explanation {
     pub successes: u16,
     /// The last outcomes, newest in the lowest bit, 1 for a failure. Used for rules such as "3 of 5".
     pub window: u64,
-    /// Whether a probe is running.
     pub in_flight: bool,
     /// When the next check is due, or `None` if the target is paused or another node checks it.
     pub next_due: Option<Time>,
 }
 
-/// A recent check result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckRecord {
     /// When the result arrived, by the wall clock of the node that ran the probe.
     pub at: Wall,
-    /// Whether the check passed, failed or was inconclusive.
     pub result: CheckResult,
     /// How long the check took, summed over all its phases.
     pub latency: Duration,
 }
 
-/// A target's recent check results, as the prober keeps them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RecentResults {
     /// The last results, oldest first; at most 64 are sent to peers.
     pub recent: Vec<CheckRecord>,
-    /// The phase timings of the last check.
     pub phases: Phases,
     /// The detail text of the last check; at most 1,024 bytes are sent to peers.
     pub detail: Option<Arc<str>>,
-    /// The address that was probed.
     pub address: Option<IpAddr>,
-    /// The HTTP status code of the last response.
     pub http_status: Option<u16>,
-    /// When the certificate expires.
     pub cert_expiry: Option<Wall>,
-    /// When the registration of the domain expires.
     pub domain_expiry: Option<Wall>,
     /// The TLS parameters, if the last check could connect only after falling back to OpenSSL.
     pub tls_fallback: Option<Arc<TlsFallback>>,
 }
 
-/// The statistics that an owner reports for a target.
+/// What only a target's owner knows: its recent results and its streak. Sent on request, never replicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnerStats {
-    /// The owner's name.
     pub by: Arc<str>,
     /// The progress towards the next verdict. Its times are on this node's clock, not on the owner's.
     pub explanation: Explanation,
-    /// The owner's recent results.
     pub results: RecentResults,
-    /// Up to 64 nodes that are unable to own the target for now, because they cannot probe the target or
-    /// other nodes have voted against their result.
+    /// Up to 64 nodes that may not own the target for now, because they cannot probe it or were outvoted.
     pub unable: Vec<Arc<str>>,
     /// For a `push` target whose job has reported: the time since its last heartbeat.
     pub heartbeat_age: Option<Duration>,
-    /// For a `push` target: the runs and messages of its job.
     pub job: Option<JobReport>,
     /// The path of the last check, if it left the owner's machine and had an address.
     pub path: Option<PathReport>,
@@ -102,22 +85,17 @@ pub struct OwnerStats {
 /// A network path of a node, and the hosts by which the node judges it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PathReport {
-    /// The path's name, such as "public IPv4".
     pub name: Arc<str>,
     /// Whether timeouts on the path are inconclusive.
     pub is_lost: bool,
-    /// The last test of each host.
     pub hosts: Vec<Consulted>,
 }
 
-/// The last test of a host on a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consulted {
     /// The host's role and name, such as "sink chat".
     pub host: Arc<str>,
-    /// The result.
     pub finding: Finding,
-    /// The time since the test.
     pub age: Duration,
 }
 
@@ -125,7 +103,6 @@ impl Finding {
     /// All findings, in the order of their numbers in packets.
     const ALL: [Self; 4] = [Self::Responds, Self::Refuses, Self::Lossy, Self::Silent];
 
-    /// The finding's code in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         ["responded", "refused", "lossy", "silent"][self as usize]
@@ -162,12 +139,9 @@ impl PathReport {
     }
 }
 
-/// Why a target's owner statistics are unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// There is no target of this name.
     NoTarget,
-    /// No live node owns the target.
     Unowned,
     /// The named owner did not respond within half a second.
     Silent(Arc<str>),
@@ -202,7 +176,11 @@ impl OwnerStats {
             w.field_bytes(10, truncate(detail).as_bytes());
         }
         if let Some(address) = address {
-            w.field_bytes(11, &to_v6(*address).octets());
+            let address = match *address {
+                IpAddr::V4(v4) => v4.to_ipv6_mapped(),
+                IpAddr::V6(v6) => v6,
+            };
+            w.field_bytes(11, &address.octets());
         }
         if let Some(status) = http_status {
             w.field_number(12, u64::from(*status));
@@ -232,7 +210,6 @@ impl OwnerStats {
         w.finish()
     }
 
-    /// Decodes the statistics, with times relative to `now`.
     pub(crate) fn decode(bytes: &[u8], now: Time) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut by: Option<Arc<str>> = None;
@@ -387,16 +364,8 @@ fn get_phases(mut r: Reader<'_>) -> Result<Phases, DecodeError> {
     Ok(phases)
 }
 
-/// Truncates a text to [`DETAIL_MAX`] bytes.
 fn truncate(text: &str) -> &str {
     &text[..text.floor_char_boundary(DETAIL_MAX)]
-}
-
-const fn to_v6(address: IpAddr) -> Ipv6Addr {
-    match address {
-        IpAddr::V4(v4) => v4.to_ipv6_mapped(),
-        IpAddr::V6(v6) => v6,
-    }
 }
 
 #[cfg(test)]

@@ -11,26 +11,20 @@ use crate::timing::micros;
 pub struct JobReport {
     /// The time since the start of the oldest unfinished run.
     pub running: Option<Duration>,
-    /// How long the last finished run took.
     pub took: Option<Duration>,
-    /// The last log message.
     pub log: Option<JobMessage>,
-    /// The message of the last failed run.
     pub failure: Option<JobMessage>,
     /// The last runs that have ended and those that continue, in the order of [`JobRun::began`].
     pub runs: Vec<JobRun>,
 }
 
-/// A run of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobRun {
     /// When the heartbeat arrived that ended it. For a run that continues, its start.
     pub at: Wall,
     /// When it started, if the job reported that.
     pub started: Option<Wall>,
-    /// Whether and how it has ended.
     pub state: RunState,
-    /// Whether it has missed its deadline.
     pub is_late: bool,
     /// How long it took or has been running, if the job reported its start or its duration.
     pub took: Option<Duration>,
@@ -38,16 +32,13 @@ pub struct JobRun {
     pub text: Private,
 }
 
-/// Whether and how a run has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RunState {
     /// It has started, and its result is awaited.
     Running,
     /// It has reported no result, and another run's heartbeat has ended the wait for one.
     Abandoned,
-    /// It has reported a success.
     Succeeded,
-    /// It has reported a failure.
     Failed,
 }
 
@@ -60,7 +51,6 @@ impl RunState {
         }
     }
 
-    /// Whether the run has reported a result.
     #[must_use]
     pub const fn has_result(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
@@ -70,7 +60,6 @@ impl RunState {
 /// A message that later heartbeats do not replace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JobMessage {
-    /// When it arrived.
     pub at: Wall,
     /// A summary, and the last lines of the output.
     pub text: Private,
@@ -105,7 +94,6 @@ impl JobMessage {
 }
 
 impl JobRun {
-    /// The number of ended runs that are listed for a job.
     pub const KEPT: usize = 20;
 
     /// The start as far as it is known, or else the end.

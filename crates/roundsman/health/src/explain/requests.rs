@@ -1,9 +1,7 @@
-//! The component that fetches a target's recent results and counters from its owner, for a reader on any
-//! node.
+//! Fetches a target's [`OwnerStats`] from its owner, for a reader on any node.
 //!
-//! The agent holds the recent results: the owner requests them with [`Effect::Wanted`] and
-//! receives them as `Input::RecentResults`. Requests to peers are bounded in number and retried for
-//! half a second. The owner keeps no state per request, and the statistics influence no decision.
+//! The agent holds the recent results, and answers [`Effect::Wanted`] with `Input::RecentResults`. The owner
+//! keeps no state per request, and the statistics influence no decision.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,25 +12,20 @@ use super::{Missing, OwnerStats};
 use crate::cluster::{Cluster, Request, Section, StatsRequest, StatsResponse};
 use crate::context::Context;
 
-/// How long the owner has to respond.
 const TIMEOUT: Duration = Duration::from_millis(500);
 /// How soon a request is repeated, because a datagram may be lost.
 const RETRY_AFTER: Duration = Duration::from_millis(120);
-/// The most requests that may be waiting for a response from a peer.
 const WAITING_MAX: usize = 1_024;
 /// The most requests from peers that are served in a second.
 const SERVED_MAX: u32 = 2_000;
 
-/// What the agent must do.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Supply a target's recent results.
     Wanted(StatsQuery),
-    /// Respond to a reader.
     Response(Request, Result<Box<OwnerStats>, Missing>),
 }
 
-/// The pending requests for owner statistics.
 #[derive(Debug, Default)]
 pub(crate) struct StatsRequests {
     waiting: BTreeMap<u64, Waiting>,
@@ -61,7 +54,6 @@ impl Waiting {
 }
 
 impl StatsRequests {
-    /// When a request must be repeated or times out.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.waiting
             .values()
@@ -69,13 +61,11 @@ impl StatsRequests {
             .min()
     }
 
-    /// The request numbers that are waiting for a response.
     #[cfg(test)]
     pub(crate) fn numbers(&self) -> Vec<u64> {
         self.waiting.keys().copied().collect()
     }
 
-    /// Handles the request of a reader on this node.
     pub(crate) fn request(
         &mut self,
         cx: &mut Context<'_>,
@@ -135,7 +125,6 @@ impl StatsRequests {
         Ok(())
     }
 
-    /// Repeats the requests without a response, and fails those that have timed out.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) -> Vec<Effect> {
         let now = cx.now;
         let late = self.waiting.extract_if(.., |_, it| it.until <= now);
@@ -149,7 +138,6 @@ impl StatsRequests {
         failed
     }
 
-    /// Handles the request of a peer.
     pub(crate) fn serve(
         &mut self,
         cx: &mut Context<'_>,
@@ -231,14 +219,12 @@ fn respond(cx: &mut Context<'_>, to: NodeId, number: u64, stats: Option<OwnerSta
     );
 }
 
-/// A request for a target's statistics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatsQuery {
     pub(crate) slot: Slot,
     pub(crate) requester: Requester,
 }
 
-/// The source of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Requester {
     /// An API client of this node.
