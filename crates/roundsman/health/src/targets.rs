@@ -1,8 +1,5 @@
-//! The component that holds every target's definition and row.
-//!
-//! The catalogue decides which definition of a name is in effect, and the target's row shares that
-//! definition's bytes with the store. `zones.rs` tracks the zones that targets need. Other components only
-//! read the targets, and `node/targets.rs` and its modules pass each change to them.
+//! Holds every target's definition and [`Row`]. Other components only read them, and `node/targets.rs` passes
+//! on each change.
 
 mod active;
 mod catalogue;
@@ -42,7 +39,6 @@ pub(crate) use streak::Counters;
 use zones::ZoneIndex;
 pub(crate) use zones::zone_check;
 
-/// The definitions, rows and zones of all targets.
 #[derive(Debug, Default)]
 pub(crate) struct Targets {
     catalogue: Catalogue,
@@ -78,12 +74,10 @@ impl Targets {
         self.rows.iter().map(|(slot, _)| slot).collect()
     }
 
-    /// The slot of a name, and which sources define it.
     pub(crate) fn get(&self, name: &str) -> Option<Entry> {
         self.catalogue.get(name, &self.rows)
     }
 
-    /// Whether the file's definition in this slot yields to that of the API.
     pub(crate) fn is_set_aside(&self, slot: Slot) -> bool {
         self.catalogue.set_aside().contains_key(&slot)
     }
@@ -120,7 +114,6 @@ impl Targets {
         self.rows.set(row.slot, Some(row));
     }
 
-    /// Removes a row, and returns it.
     pub(crate) fn remove(&mut self, slot: Slot) -> Row {
         self.rows.set(slot, None).expect("a live slot has a row")
     }

@@ -1,8 +1,4 @@
 //! Counters and timers of the targets that this node checks.
-//!
-//! A node shows all targets but checks only those that the scheduler selects. To save memory, any other
-//! target has only an index entry here. Reading such a target's slot returns the default, and writes to it
-//! are discarded, so call [`ActiveChecks::activate`] first.
 
 use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
@@ -15,7 +11,6 @@ use super::streak::Counters;
 use crate::cluster::{Carried, RoundNumber};
 use crate::uplink::PathId;
 
-/// The per-target state that every check reads or updates.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveCheck {
     pub(crate) counters: Counters,
@@ -57,8 +52,7 @@ pub(crate) struct ActiveCheck {
     /// A response has taken more than a second, so a slow check is no reason to test the path.
     pub(crate) was_slow: bool,
     pub(crate) role: Role,
-    /// The last round in which a check of this target left no verdict pending. A round is one pass over an
-    /// owner's targets of one interval, from which `freshness/rounds.rs` derives a watermark.
+    /// See [`Rounds`](crate::cluster::Rounds).
     pub(crate) last_completed_round: RoundNumber,
     /// The start time of the last check that had a result.
     pub(crate) checked: Carried,
@@ -72,7 +66,6 @@ impl ActiveCheck {
         (self.last_start != Time::ZERO).then_some(self.last_start)
     }
 
-    /// The least time between two checks of a streak.
     pub(crate) fn streak_interval(&self) -> Duration {
         self.retry_interval.unwrap_or(self.interval)
     }
@@ -87,7 +80,6 @@ impl ActiveCheck {
         }
     }
 
-    /// Whether the target is in a streak of failed checks that has not changed its state yet.
     pub(crate) const fn has_failures(&self) -> bool {
         self.counters.failures > 0
     }
@@ -106,21 +98,25 @@ impl ActiveCheck {
 }
 
 /// Why a target is checked on this node.
+///
+/// All nodes rank the eligible live members in the same order for each target. The first that has not yielded
+/// it is its *owner*, which checks it and writes its status. The next ones are its *standbys*: they receive
+/// its streak, so that they can take over.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// This node does not check the target.
     #[default]
     None,
-    /// This node owns the target and writes its verdicts.
     Owner,
-    /// This node owned the target until recently, and the new owner may not know of the change yet.
+    /// This node owned the target until recently, and keeps checking it, because the new owner may not know
+    /// of the change yet.
     HandingOver,
     /// This node checks the target but does not write its status. Either this node is the standby and the
     /// owner is suspected to be dead, or this node has yielded the target and is trying it again.
     ActiveStandby,
 }
 
-/// A sparse map from slot to [`ActiveCheck`].
+/// A sparse map from slot to [`ActiveCheck`], to save memory. For a target that this node does not check,
+/// reads return the default and writes are discarded, so call [`Self::activate`] first.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveChecks {
     /// By slot: the index into `entries` plus one, or 0 if the target is not checked.
@@ -128,11 +124,10 @@ pub(crate) struct ActiveChecks {
     entries: Vec<ActiveCheck>,
     slots: Vec<Slot>,
     free: Vec<u32>,
-    /// For unchecked slots, reads return `empty` and writes go to `discarded`.
     empty: ActiveCheck,
     discarded: ActiveCheck,
-    /// The first `Ticket` (check number) for a new entry. It is higher than the tickets of all removed
-    /// entries, so that a late result for a removed target cannot match a new target in the same slot.
+    /// The first ticket of a new entry. It exceeds those of all removed entries, so that a late result for a
+    /// removed target cannot match a new target in the same slot.
     last: u32,
     /// How each failing target began to fail, until its status is written. This travels with its streak.
     pub(crate) onsets: BTreeMap<Slot, Onset>,
@@ -168,7 +163,6 @@ impl ActiveChecks {
         self.by_slot[slot.index()] = position + 1;
     }
 
-    /// Removes the entry of a target that is no longer checked.
     pub(crate) fn deactivate(&mut self, slot: Slot) {
         self.onsets.remove(&slot);
         let position = self.by_slot.get_mut(slot.index()).map(std::mem::take);

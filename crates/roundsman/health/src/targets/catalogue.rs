@@ -1,9 +1,7 @@
 //! The index of all target definitions by name, from the config file and the API.
 //!
-//! A name has at most one definition from each source. If both define it, the file's definition wins, and the
-//! API's is kept and shown as *shadowed*. Only a definition that lacks a secret is *set aside* for the API's.
-//! The winning definition is stored only in the target's row. It stays encoded there, because most targets are
-//! checked by other nodes.
+//! If both define a name, the file's definition wins, and the API's is *shadowed*. Only a definition that
+//! lacks a secret is *set aside* for the API's. The winner is stored only in the target's row.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -33,14 +31,12 @@ pub(crate) struct Catalogue {
     probes: ProbeKinds,
 }
 
-/// The sources that define a name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sources {
     file: bool,
     api: bool,
 }
 
-/// The slot and sources of a defined name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) slot: Slot,
@@ -48,7 +44,6 @@ pub(crate) struct Entry {
     pub(crate) in_api: bool,
 }
 
-/// The definition in effect for a name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Winner {
     pub(crate) definition: Arc<Definition>,
@@ -57,7 +52,6 @@ pub(crate) struct Winner {
 }
 
 impl Winner {
-    /// Whether the title is the only difference from `before`.
     pub(crate) fn is_retitled(&self, before: &Self) -> bool {
         let old = &*before.definition;
         let new = &*self.definition;
@@ -104,7 +98,6 @@ impl Catalogue {
         })
     }
 
-    /// The file's definitions that yield to those of the API, because they lack a secret.
     pub(crate) const fn set_aside(&self) -> &BTreeMap<Slot, Arc<Definition>> {
         &self.set_aside
     }
@@ -154,7 +147,6 @@ impl Catalogue {
         self.count += 1;
     }
 
-    /// Puts a slot into the first free bucket for its hash.
     fn insert(&mut self, slot: Slot) {
         let mask = self.index.len() - 1;
         let mut bucket = self.hashes[slot.index()] as usize & mask;
@@ -183,8 +175,7 @@ impl Catalogue {
         }
     }
 
-    /// Sets or removes the definition of `name` from `source`. Returns the slot and the definitions
-    /// in effect before and after. The caller must update or remove the row at once.
+    /// See [`Targets::define`](super::Targets::define). The caller must update or remove the row at once.
     pub(crate) fn set(
         &mut self,
         name: &str,

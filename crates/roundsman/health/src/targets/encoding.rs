@@ -1,6 +1,4 @@
-//! The disk encoding of statuses with their counters, of events and of the node's origin.
-//!
-//! Records consist of tagged fields, like definitions. Unknown fields from newer releases are skipped.
+//! The disk encoding of statuses, streaks, events and the node's origin. Unknown fields are skipped.
 
 use std::net::IpAddr;
 
@@ -183,7 +181,6 @@ impl SavedStreak {
         w.finish()
     }
 
-    /// Reads what [`Self::encode`] has added to a status with these `counters`.
     pub(crate) fn decode(bytes: &[u8], counters: Counters) -> Self {
         let at = field_in(bytes, 8).and_then(|mut field| field.signed().ok());
         Self {
@@ -232,13 +229,11 @@ pub(crate) fn transition_in(bytes: &[u8]) -> u32 {
     number.unwrap_or(0)
 }
 
-/// Reads only `since` from a valid encoded status.
 pub(crate) fn since_in(bytes: &[u8]) -> Wall {
     let since = field_in(bytes, 2).and_then(|mut field| field.signed().ok());
     since.map(Wall).unwrap_or_default()
 }
 
-/// Reads only the reason from a valid encoded status.
 pub(crate) fn reason_in(bytes: &[u8]) -> Reason {
     let stored = field_in(bytes, 4).and_then(|mut field| field.small("reason").ok());
     stored.map_or(Reason::None, Reason::from_stored)

@@ -1,7 +1,4 @@
-//! Pauses that operators set at run time, for targets from any source.
-//!
-//! A pause is a store entry whose key is its selector, so pausing the same targets again replaces
-//! it. `pause/replication.rs` applies and expires pauses. See `docs/internals/checking.md`.
+//! [`Pause`]s, their selectors and their encoding. See docs/internals/checking.md.
 
 pub(crate) mod replication;
 
@@ -14,12 +11,10 @@ use model::split_zone;
 
 use super::row::Row;
 
-/// The targets that a pause applies to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Selector {
     /// All present and future targets with all these labels. The key `group` also matches a target's group.
     Labels(BTreeMap<Arc<str>, Arc<str>>),
-    /// The target with this name.
     Name(Arc<str>),
 }
 
@@ -74,7 +69,8 @@ impl Selector {
     }
 }
 
-/// An operator's request to stop checking the selected targets.
+/// An operator's request, at run time, to stop checking the selected targets, whatever their source. It is a
+/// store entry whose key is its [`Selector`], so pausing the same targets again replaces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pause {
     /// When the pause was set, by the clock of `node`.
@@ -83,9 +79,7 @@ pub struct Pause {
     pub until: Option<Wall>,
     /// The node that accepted the request.
     pub node: Arc<str>,
-    /// Who set the pause.
     pub by: Arc<str>,
-    /// The author's reason.
     pub comment: Arc<str>,
     /// Targets that the selector matches, but that are exempt because they were resumed by name.
     pub except: BTreeSet<Arc<str>>,
@@ -152,14 +146,12 @@ impl Pause {
     }
 }
 
-/// All pauses in effect.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pauses {
     pub(crate) all: BTreeMap<Selector, Arc<Pause>>,
 }
 
 impl Pauses {
-    /// The limit on pauses.
     pub const MAX: usize = 10_000;
     /// The limit on pauses by label, which is low because every target is compared with each such pause.
     pub const BY_LABEL_MAX: usize = 100;
@@ -173,7 +165,6 @@ impl Pauses {
         self.all.range(..Selector::Name("".into()))
     }
 
-    /// The pauses that apply to a target.
     pub fn of<'a>(&'a self, row: &'a Row) -> impl Iterator<Item = (&'a Selector, &'a Arc<Pause>)> {
         // Most clusters have no pauses, so skip the lookups in that case.
         let used = (!self.all.is_empty()).then(|| {

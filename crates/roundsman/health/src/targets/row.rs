@@ -1,8 +1,4 @@
-//! A row: one target's definition and status. Both stay encoded, because a node has a row for every target
-//! but checks only some of them.
-//!
-//! The definition is decoded on demand, and shares its bytes with the store. The fields that every
-//! list needs (name, state) are read without decoding.
+//! [`Row`] and its decoded form.
 
 use std::sync::Arc;
 
@@ -14,36 +10,32 @@ use super::encoding;
 use super::status_entry::StatusEntry;
 use crate::cluster::Votes;
 
-/// One target in encoded form; [`Row::open`] decodes it into an [`OpenRow`].
+/// One target's definition and status. Both stay encoded, because a node has a row for every target but
+/// checks only some. Most methods read one field without decoding the rest; [`Row::open`] decodes everything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
     /// The encoded definition, shared with the store.
     definition: Arc<[u8]>,
     /// The encoded status with its votes, possibly preceded by its store key.
     status: Arc<[u8]>,
-    /// The target's index on this node.
     pub slot: Slot,
     /// The offset at which the encoded status begins in `status`. The highest bits hold [`FLAGS`] instead.
     at: u16,
-    /// Where the definition comes from.
     pub source: Source,
     state: State,
 }
 
 /// Flag: the API also defines this name, but the config file's definition wins.
 const SHADOWED: u16 = 1 << 15;
-/// Flag: an operator has paused the target.
 const SUSPENDED: u16 = 1 << 14;
 /// Flag: the status has had enough transitions to be flapping.
 const MAY_FLAP: u16 = 1 << 13;
 /// The flag bits of `Row::at`. The offset never uses these bits, because a store key has at most 801 bytes.
 const FLAGS: u16 = SHADOWED | SUSPENDED | MAY_FLAP;
 
-/// A decoded row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpenRow {
     row: Row,
-    /// The target's definition.
     pub definition: Arc<Definition>,
     /// The target's status, which readers see only once it is on disk.
     pub status: Status,
@@ -66,7 +58,6 @@ impl OpenRow {
         Subject::of((&self.definition, &self.status), &[], now, probes)
     }
 
-    /// Builds a row from decoded parts.
     #[must_use]
     pub fn new(
         slot: Slot,
@@ -85,7 +76,6 @@ impl OpenRow {
         }
     }
 
-    /// The encoded row.
     #[must_use]
     pub const fn row(&self) -> &Row {
         &self.row
@@ -126,7 +116,6 @@ impl Row {
         }
     }
 
-    /// Returns a copy of the row with another status.
     pub(crate) fn with_status(&self, status: &Status, votes: &Option<Arc<Votes>>) -> Self {
         self.with_entry((encoded(status, votes), 0), status.state)
     }
@@ -150,7 +139,6 @@ impl Row {
         }
     }
 
-    /// Returns a copy of the row with another definition.
     pub(crate) fn with_definition(
         &self,
         definition: Arc<[u8]>,
@@ -182,18 +170,15 @@ impl Row {
             && self.at == other.at
     }
 
-    /// Whether the config file's definition shadows (hides) a definition of the same name from the API.
     #[must_use]
     pub const fn shadowed(&self) -> bool {
         self.at & SHADOWED != 0
     }
 
-    /// The encoded definition.
     pub(crate) fn packed(&self) -> &[u8] {
         &self.definition
     }
 
-    /// The buffer of the encoded definition.
     pub(crate) const fn shared_definition(&self) -> &Arc<[u8]> {
         &self.definition
     }
@@ -213,7 +198,6 @@ impl Row {
         }
     }
 
-    /// The target's permanent name.
     #[must_use]
     pub fn name(&self) -> &str {
         definition::name_in(&self.definition)
@@ -231,13 +215,12 @@ impl Row {
         definition::is_overall_in(&self.definition)
     }
 
-    /// The zones that check the target, read without decoding its definition.
+    /// The zones that check the target.
     #[must_use]
     pub fn locations(&self) -> Option<Locations> {
         definition::locations_in(&self.definition)
     }
 
-    /// The target's name as an owned string.
     #[must_use]
     pub fn shared_name(&self) -> Arc<str> {
         self.name().into()
@@ -249,7 +232,6 @@ impl Row {
         self.own_title().unwrap_or_else(|| self.name())
     }
 
-    /// The target's title, if it has one. A per-zone check has none.
     #[must_use]
     pub fn own_title(&self) -> Option<&str> {
         definition::title_in(&self.definition)
@@ -274,24 +256,20 @@ impl Row {
         self.at & MAY_FLAP != 0
     }
 
-    /// The target's group in the web UI and in the summary.
     #[must_use]
     pub fn group(&self) -> Option<&str> {
         definition::group_in(&self.definition)
     }
 
-    /// The target's labels, read without decoding its definition.
     pub fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         definition::labels_in(&self.definition)
     }
 
-    /// The tag that identifies the target's kind of probe.
     #[must_use]
     pub fn probe_tag(&self) -> u64 {
         definition::probe_tag_in(&self.definition)
     }
 
-    /// The interval and the timeout of the target's checks.
     #[must_use]
     pub fn interval_and_timeout(&self) -> (Duration, Duration) {
         definition::pace_in(&self.definition)
@@ -316,7 +294,6 @@ impl Row {
         self.is_suspended() || definition::is_paused_in(&self.definition)
     }
 
-    /// Whether an operator has paused the target.
     pub(crate) const fn is_suspended(&self) -> bool {
         self.at & SUSPENDED != 0
     }
@@ -339,36 +316,30 @@ impl Row {
         entry.expect("a row holds only valid encodings")
     }
 
-    /// Decodes the target's status.
     #[must_use]
     pub fn status(&self) -> Status {
         self.entry().status
     }
 
-    /// When the target entered its current state.
     #[must_use]
     pub fn since(&self) -> Wall {
         encoding::since_in(self.status_bytes())
     }
 
-    /// The reason for the target's state, read without decoding the whole status.
     pub(crate) fn reason(&self) -> Reason {
         encoding::reason_in(self.status_bytes())
     }
 
-    /// The votes on the last verdict.
     #[must_use]
     pub fn votes(&self) -> Option<Arc<Votes>> {
         self.entry().votes
     }
 
-    /// Whether the target is failing, but too few nodes have voted to confirm the failure.
     #[must_use]
     pub fn is_unconfirmed(&self) -> bool {
         self.state == State::Unknown && self.reason() == Reason::Unconfirmed
     }
 
-    /// Whether the target's state is `unknown` because none of its zones has a live node.
     #[must_use]
     pub fn has_no_live_node(&self) -> bool {
         self.state == State::Unknown && self.reason() == Reason::NoLiveNode
@@ -389,13 +360,12 @@ impl Row {
                 || (self.status().detail).is_some_and(|it| it.for_node() == FIRST_HEARTBEAT))
     }
 
-    /// Whether the target is shown as an outage: it is down, or its failure is unconfirmed.
+    /// See [`Status::is_outage`].
     #[must_use]
     pub fn is_outage(&self) -> bool {
         self.state == State::Down || self.is_unconfirmed()
     }
 
-    /// Decodes the whole row.
     #[must_use]
     pub fn open(&self) -> OpenRow {
         let entry = self.entry();

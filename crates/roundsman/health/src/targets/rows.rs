@@ -1,7 +1,7 @@
 //! Rows by slot, in reference-counted, copy-on-write chunks.
 //!
-//! The node and each view have their own [`Rows`]. Once all changes in one of the node's chunks are on disk,
-//! the view shares that chunk, so its rows are in memory only once. `staging.rs` decides when.
+//! Once all changes in one of the node's chunks are on disk, the view shares it, so its rows are in memory
+//! once.
 
 use std::sync::Arc;
 
@@ -20,7 +20,6 @@ pub(crate) struct Rows {
     chunks: Vec<Chunk>,
 }
 
-/// The chunk of a slot, and the index within it.
 pub(crate) const fn place(slot: Slot) -> (usize, usize) {
     (slot.index() / CHUNK, slot.index() % CHUNK)
 }
@@ -41,12 +40,10 @@ impl Rows {
         self.chunks.get(chunk)?[at].as_ref()
     }
 
-    /// The number of slots in all chunks.
     pub(crate) const fn capacity(&self) -> usize {
         self.chunks.len() * CHUNK
     }
 
-    /// Sets or removes the row in a slot, and returns the previous one.
     pub(crate) fn set(&mut self, slot: Slot, row: Option<Row>) -> Option<Row> {
         let (chunk, at) = place(slot);
         self.grow_to(chunk);
@@ -70,14 +67,12 @@ impl Rows {
         }
     }
 
-    /// Every row with its slot, in slot order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Slot, &Row)> {
         let entries = self.chunks.iter().flat_map(|chunk| chunk.iter());
         let slots = (0..).map(Slot).zip(entries);
         slots.filter_map(|(slot, row)| Some((slot, row.as_ref()?)))
     }
 
-    /// How many chunks `self` shares with `other`.
     #[cfg(test)]
     pub(crate) fn shared_with(&self, other: &Self) -> usize {
         let both = self.chunks.iter().zip(&other.chunks);

@@ -11,13 +11,11 @@ use crate::cluster::{Vote, Votes};
 /// The maximum number of votes decoded for one status, which is the most that can be requested.
 const VOTES_MAX: usize = 256;
 
-/// A status as it is replicated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StatusEntry {
     pub(crate) status: Status,
     /// The node that wrote the status.
     pub(crate) by: Arc<str>,
-    /// The votes on the last verdict.
     pub(crate) votes: Option<Arc<Votes>>,
     /// Whether the status was chosen among concurrent writes and then written again. If so, the node in `by`
     /// may not have observed the status.
@@ -72,7 +70,6 @@ impl StatusEntry {
         })
     }
 
-    /// The only node that saw the target fail, if the target is down on a single vote.
     pub(crate) fn sole_voter(&self) -> Option<&Arc<str>> {
         self.votes.as_ref()?.sole_voter(self.status.state)
     }

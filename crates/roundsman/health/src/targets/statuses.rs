@@ -13,7 +13,6 @@ impl Cluster {
         (best.map(|(entry, _)| entry), siblings)
     }
 
-    /// All concurrent writes of a target's status.
     pub(crate) fn held_statuses(&self, name: &str) -> Vec<StatusEntry> {
         let held = self.store.entries(&status_key(name));
         let values = held.iter().filter_map(|held| held.value);

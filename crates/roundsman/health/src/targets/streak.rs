@@ -6,13 +6,12 @@
 //! | unknown, up | `fall` failures in a row (or among the last `of`) | down |
 //! | down | `rise` passes in a row | up |
 //! | any | inconclusive | stays, and no counter moves |
-//!
-//! Targets, time and storage are outside this module.
 
 use model::outcome::Probed;
 use model::{CheckResult, InconclusiveReason, Rule, State};
 
-/// The state and the streak from which a target's next verdict is computed. Both survive a restart.
+/// A target's state and its *streak*: the consecutive results that have not changed that state yet. While a
+/// streak lasts, a verdict is *pending*. Both survive a restart.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Counters {
     pub(crate) state: State,
@@ -34,7 +33,6 @@ impl Counters {
         }
     }
 
-    /// Counts one outcome, and returns the new state if it changes.
     pub(crate) fn step(&mut self, rule: Rule, passed: bool) -> Option<State> {
         let next = match self.state {
             State::Paused => None,
@@ -55,7 +53,6 @@ impl Counters {
         self
     }
 
-    /// Whether no streak is in progress, so that no verdict is pending.
     pub(crate) const fn is_at_rest(self) -> bool {
         self.failures == 0 && self.successes == 0
     }
@@ -93,10 +90,8 @@ fn window(window: u64, rule: Rule, passed: bool) -> u64 {
     }
 }
 
-/// A probe's result, unless the checker itself may have caused it to fail.
-///
-/// A failure is inconclusive if the checker's event loop was stalled for more than half of the
-/// probe's timeout.
+/// A probe's result. A failure is inconclusive if the checker's event loop stalled for more than half of the
+/// probe's timeout, because the checker itself may have caused it.
 pub(crate) fn evaluate(probed: &Probed) -> CheckResult {
     match probed.result {
         CheckResult::Failed(_) if probed.late > probed.timeout / 2 => {

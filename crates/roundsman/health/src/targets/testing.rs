@@ -6,7 +6,6 @@ use base::{Duration, Slot, Ticket};
 use model::outcome::Probed;
 use model::{CheckResult, Definition, ProbeSpec};
 
-/// A target with default settings and an interval of ten seconds.
 pub(crate) fn definition(name: &str) -> Arc<Definition> {
     Arc::new(Definition {
         confirm: 0,
@@ -14,7 +13,6 @@ pub(crate) fn definition(name: &str) -> Arc<Definition> {
     })
 }
 
-/// Applies `change` to a definition.
 pub(crate) fn changed(
     mut definition: Arc<Definition>,
     change: impl FnOnce(&mut Definition),

@@ -1,8 +1,7 @@
-//! Tracks the zones that targets need, and which of them have a live node.
+//! Tracks the zones that targets need, and which of them have a live node (docs/internals/zones.md).
 //!
-//! A target whose zones have no live node is overridden: this node shows it as `unknown`, but does
-//! not store that status. The zone may only be disconnected. Its nodes then go on writing the real
-//! status, which must win when they return. See `docs/internals/zones.md`.
+//! A target whose zones have none is *overridden*: shown as `unknown`, but not stored so. The zone may only
+//! be disconnected, and the real status that its nodes write must win when they return.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +16,6 @@ use crate::cluster::Cluster;
 use crate::cluster::Members;
 use crate::timing::Slice;
 
-/// The maximum number of members that are named in the alert about a zone without live nodes.
 const NAMED_MAX: usize = 5;
 
 #[derive(Debug, Default)]
@@ -34,7 +32,7 @@ pub(super) struct ZoneIndex {
     next_to_define: Option<Slot>,
     /// The next target that may have to be shown as `unknown`, or restored, because `live` has changed.
     next_to_override: Option<Slot>,
-    /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
+    /// The real rows of the overridden targets.
     overridden_rows: BTreeMap<Slot, Row>,
 }
 
@@ -62,7 +60,6 @@ impl Targets {
         self.zones.live.clone().unwrap_or_default()
     }
 
-    /// The actual rows of the targets that are shown as `unknown` because their zones have no live node.
     pub(crate) const fn overridden_rows(&self) -> &BTreeMap<Slot, Row> {
         &self.zones.overridden_rows
     }
@@ -71,7 +68,6 @@ impl Targets {
         self.zones.are_members_old = true;
     }
 
-    /// Whether the members have changed since [`Self::update_zones`].
     pub(crate) const fn are_zones_old(&self) -> bool {
         self.zones.are_members_old
     }
@@ -159,8 +155,7 @@ impl Targets {
         (!has_owner && !zones.iter().any(|zone| live.contains(zone))).then(|| Arc::clone(zones))
     }
 
-    /// Saves a target's row, and returns an `unknown` row to show while its zones have no live node. Returns
-    /// `None` if the target's row is already saved.
+    /// Saves a target's row, and returns the row to show instead; `None` if the target is already overridden.
     pub(crate) fn override_as_unknown(
         &mut self,
         slot: Slot,
@@ -194,12 +189,10 @@ impl Targets {
         Some(shown)
     }
 
-    /// The saved row of a target that is overridden as `unknown`.
     pub(crate) fn overridden_row_mut(&mut self, slot: Slot) -> Option<&mut Row> {
         self.zones.overridden_rows.get_mut(&slot)
     }
 
-    /// Undoes [`Self::override_as_unknown`], and returns the saved row.
     pub(crate) fn restore_real_row(&mut self, slot: Slot) -> Option<Row> {
         self.zones.overridden_rows.remove(&slot)
     }

@@ -1,7 +1,5 @@
-//! The component that stores and expires the pauses that operators set.
-//!
-//! A pause only sets a flag in the rows that it selects. The definitions stay unchanged, because
-//! config revisions and votes compare their bytes.
+//! Stores and expires pauses. A pause only sets a flag in the rows that it selects. The definitions stay
+//! unchanged, because config revisions and votes compare their bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +15,6 @@ use crate::targets::row::Row;
 use base::Wall;
 use store::Store;
 
-/// The pauses in effect, and the changes to them that have not been applied to rows yet.
 #[derive(Debug, Default)]
 pub(crate) struct PauseStore {
     pauses: Arc<Pauses>,
@@ -29,7 +26,6 @@ pub(crate) struct PauseStore {
 }
 
 impl PauseStore {
-    /// Whether pauses have changed, so that rows must be updated.
     pub(crate) fn is_due(&self) -> bool {
         !self.changed.is_empty()
     }
@@ -38,13 +34,11 @@ impl PauseStore {
         &self.pauses
     }
 
-    /// Sets a row's `suspended` flag according to whether any pause selects its target.
     pub(crate) fn apply(&self, row: Row) -> Row {
         let is_suspended = self.pauses.of(&row).next().is_some();
         row.with_suspended(is_suspended)
     }
 
-    /// Whether a row's `suspended` flag agrees with the current pauses.
     pub(crate) fn is_applied(&self, row: &Row) -> bool {
         row.is_suspended() == self.pauses.of(row).next().is_some()
     }
