@@ -1,12 +1,11 @@
-//! The node clock: monotonic time that is slewed towards the wall clock.
+//! The node clock: monotonic time that is slewed towards the wall clock, by at most a tenth of the elapsed
+//! time.
 //!
-//! All nodes compute the due times of checks on this clock, so that a new owner continues the schedule. Small
-//! differences from the wall clock are corrected gradually, by at most a tenth of the elapsed time; large
-//! ones make the clock jump. The caller supplies all clock readings.
+//! All nodes compute the due times of checks on it, so that a new owner continues the schedule.
 
 use base::{Duration, Time, Wall};
 
-/// A time on the node clock, in microseconds since the Unix epoch. Checks are scheduled on this clock.
+/// A time on the node clock, in microseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeTime(pub(crate) u64);
 
@@ -15,7 +14,6 @@ const DEAD_BAND: i64 = 5_000;
 /// An offset from the wall clock above this many microseconds is corrected at once instead of gradually.
 const JUMP: i64 = 1_000_000;
 
-/// The offset from monotonic time to the node clock, and the last wall clock reading.
 #[derive(Debug, Default)]
 pub(crate) struct NodeClock {
     offset: i64,
@@ -43,7 +41,6 @@ impl NodeClock {
         false
     }
 
-    /// Converts a monotonic time to the node clock.
     pub(crate) fn node(&self, now: Time) -> NodeTime {
         NodeTime(
             signed(now)
@@ -53,7 +50,6 @@ impl NodeClock {
         )
     }
 
-    /// Converts a time on the node clock to monotonic time.
     pub(crate) fn time(&self, at: NodeTime) -> Time {
         let at = i64::try_from(at.0).unwrap_or(i64::MAX);
         Time(at.saturating_sub(self.offset).max(0).unsigned_abs())
@@ -71,7 +67,6 @@ fn signed(time: Time) -> i64 {
     i64::try_from(time.0).unwrap_or(i64::MAX)
 }
 
-/// A duration in whole microseconds.
 pub(crate) fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }

@@ -1,12 +1,10 @@
 //! Bounds the bulk work in one turn of the event loop.
-//!
-//! A revision or a change of members can concern a million targets. A turn handles one slice of
-//! them, and the rest waits for later ticks, so that checks and packets are served in between.
 
 /// Reading this many targets uses as much of a turn's budget as changing one target.
 const READS_PER_TARGET: usize = 10;
 
-/// How many more targets the current turn may handle.
+/// How many more targets the current turn may handle. A revision or a change of members can concern a million
+/// targets. A turn handles one *slice* of them, so that checks and packets are served before the next.
 #[derive(Debug, Default)]
 pub(crate) struct Slice {
     left: usize,
