@@ -1,8 +1,4 @@
-//! The immutable read model behind the API, the web UI and the CLI.
-//!
-//! A view is a list of reference-counted chunks. A change copies only the affected chunks and
-//! publishes a new view. Readers take no lock and may hold a view indefinitely. Statistics
-//! (latency, last check) are not included, because they change with every outcome.
+//! The [`View`] behind the API, the web UI and the CLI.
 
 mod census;
 mod index;
@@ -30,21 +26,15 @@ pub use reach::Reach;
 pub use recency::{LastRun, Observer, Recency};
 pub(crate) use staging::{Diff, Staging};
 
-/// How many targets are in each state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// The number of targets that are up.
     pub up: usize,
-    /// The number of targets that are down.
     pub down: usize,
-    /// The number of targets whose state is unknown.
     pub unknown: usize,
-    /// The number of paused targets.
     pub paused: usize,
 }
 
 impl Counts {
-    /// The number of targets in `state`.
     #[must_use]
     pub const fn of(&self, state: State) -> usize {
         match state {
@@ -55,18 +45,15 @@ impl Counts {
         }
     }
 
-    /// The number of targets in any state.
     #[must_use]
     pub const fn total(&self) -> usize {
         self.up + self.down + self.unknown + self.paused
     }
 
-    /// Counts one target in `state`.
     pub const fn add(&mut self, state: State) {
         *self.of_mut(state) += 1;
     }
 
-    /// Removes one target in `state` from the counts.
     pub const fn remove(&mut self, state: State) {
         *self.of_mut(state) -= 1;
     }
@@ -98,7 +85,12 @@ impl Placement {
 /// The number of targets in one chunk of `View::owners`.
 const CHUNK: usize = 2 * rows::CHUNK;
 
-/// A snapshot of all targets.
+/// An immutable snapshot of all targets, their owners and the cluster, with only the changes that are on
+/// disk.
+///
+/// A change copies only the affected chunks and publishes a new view. Readers take no lock and may hold a
+/// view indefinitely. Statistics (latency, last check) are not included, because they change with every
+/// outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// The last write that this view reflects.
@@ -107,8 +99,7 @@ pub struct View {
     pub notices: Arc<[Notice]>,
     rows: Rows,
     by_name: Arc<[Slot]>,
-    /// The slots of the per-zone checks (one for each zone of a target with `each`), sorted by name. Lists
-    /// and counts of targets leave them out.
+    /// The slots of the per-zone checks, sorted by name. Lists and counts of targets leave them out.
     zone_checks: Arc<[Slot]>,
     /// The slots of the targets that have a title, sorted by title and then by name.
     by_title: Arc<[Slot]>,
@@ -122,13 +113,11 @@ pub struct View {
 }
 
 impl View {
-    /// A view of no targets.
     #[must_use]
     pub fn empty() -> Self {
         Self::default()
     }
 
-    /// A view of these rows, each at its own `slot`.
     #[must_use]
     pub fn of(version: Version, rows: Vec<OpenRow>) -> Self {
         Self::empty().with(
@@ -308,7 +297,6 @@ impl View {
         self
     }
 
-    /// This view with a new cluster state.
     pub(crate) fn with_cluster(mut self, cluster_view: Arc<ClusterView>) -> Self {
         let has_same_members = self.cluster_view.as_ref().is_some_and(|old| {
             Arc::ptr_eq(&old.members, &cluster_view.members)
@@ -352,25 +340,21 @@ impl View {
         self
     }
 
-    /// The pauses that operators have set.
     #[must_use]
     pub const fn pauses(&self) -> &Arc<Pauses> {
         &self.pauses
     }
 
-    /// How many targets there are.
     #[must_use]
     pub fn len(&self) -> usize {
         self.by_name.len()
     }
 
-    /// Whether there are no targets.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
-    /// How many targets are in each state.
     #[must_use]
     pub const fn counts(&self) -> Counts {
         self.counts
@@ -381,13 +365,11 @@ impl View {
             .expect("the list by name holds only slots with a row")
     }
 
-    /// The state of the target in a slot.
     #[must_use]
     pub fn state(&self, slot: Slot) -> Option<State> {
         self.row(slot).map(Row::state)
     }
 
-    /// Whether the target in this slot is down or failing without a quorum.
     #[must_use]
     pub fn is_outage(&self, slot: Slot) -> bool {
         self.row(slot).is_some_and(Row::is_outage)
@@ -460,7 +442,6 @@ impl View {
         next
     }
 
-    /// How many chunks this view shares with the node's rows.
     #[cfg(test)]
     pub(crate) fn shared_with(&self, rows: &Rows) -> usize {
         self.rows.shared_with(rows)

@@ -1,9 +1,7 @@
-//! Counts the targets of successive views without decoding them all for each reader.
+//! Counts the targets of successive views, recounting only the rows that differ. Start at [`Census::update`].
 //!
-//! Views share their unchanged chunks, so only the rows that differ are recounted. An unchanged row can
-//! become stale as time passes. The census therefore caches eight bytes per row, which usually suffice to
-//! prove that the row's result is recent. Rows without such a proof are decoded and judged by [`Recency`].
-//! Start reading at [`Census::update`].
+//! An unchanged row can become stale, so the census caches eight bytes per row, which usually prove that its
+//! result is recent. Rows without such a proof are decoded and judged by [`Recency`].
 
 mod counters;
 mod evidence;
@@ -32,13 +30,11 @@ const STALE_FOR_EACH: Duration = Duration::from_micros(10);
 #[derive(Debug)]
 pub struct Census {
     view: Arc<View>,
-    /// The flags of each row, by slot.
     flags: Vec<Flags>,
     counters: Counters,
     evidence: Evidence,
     /// Maps a target with per-zone checks to the one check that last proved that the target is not stale.
     supporters: BTreeMap<Slot, Slot>,
-    /// When the stale targets were last evaluated.
     evaluated_at: Time,
     decoded: usize,
 }
@@ -59,9 +55,7 @@ impl Default for Census {
 
 impl Census {
     /// Counts the targets of `view` as `observer` shows them at `now`, which must not decrease between calls.
-    ///
-    /// Decodes only the rows that have changed since the last call or may be stale. A target is
-    /// never counted as up without a recent result.
+    /// A target is never counted as up without a recent result.
     pub fn update(&mut self, view: &Arc<View>, observer: &dyn Observer, now: Time) -> Overview {
         let context = UpdateContext::new(view, observer, now);
         // Owners are stored as indexes into the list of node names, so recount all rows if the list changes.

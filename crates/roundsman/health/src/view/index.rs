@@ -1,7 +1,5 @@
-//! Finds the targets of a group or label without a pass over all targets.
-//!
-//! The first reader that needs the index builds it. Later views share it until a definition
-//! changes.
+//! Finds the targets of a group or label without a pass over all targets. The first reader that needs the
+//! index builds it, and later views share it until a definition changes.
 
 use std::sync::{Arc, OnceLock};
 

@@ -47,7 +47,6 @@ impl View {
         self.get(name).map_or(name, Row::title)
     }
 
-    /// The targets that have a title, sorted by it.
     pub fn titled_rows(&self) -> impl ExactSizeIterator<Item = &Row> {
         self.by_title.iter().map(|&slot| self.at(slot))
     }

@@ -1,6 +1,4 @@
-//! Incident notices on the public status page. Each notice is a set of updates.
-//!
-//! docs/internals/notices.md has the specification. Start reading at [`Notices::apply`].
+//! Incident notices on the public status page (docs/internals/notices.md). Start at [`Notices::apply`].
 
 mod notices;
 mod replication;
@@ -15,19 +13,14 @@ pub use notices::{Change, Notices, OPEN_MAX, UPDATES_MAX};
 /// The state of an incident. The discriminants are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Progress {
-    /// The cause is unknown.
     #[default]
     Investigating = 0,
-    /// The cause is known.
     Identified = 1,
-    /// A fix is in place.
     Monitoring = 2,
-    /// The incident is over.
     Resolved = 3,
 }
 
 impl Progress {
-    /// All states, in their usual sequence.
     pub const ALL: [Self; 4] = [
         Self::Investigating,
         Self::Identified,
@@ -35,7 +28,6 @@ impl Progress {
         Self::Resolved,
     ];
 
-    /// The name in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -53,16 +45,12 @@ pub enum Impact {
     /// The notice is an announcement, and the checks alone decide the state.
     #[default]
     None = 0,
-    /// The services work, but not well.
     Degraded = 1,
-    /// Parts of the services do not work.
     PartialOutage = 2,
-    /// The services do not work.
     Outage = 3,
 }
 
 impl Impact {
-    /// All impacts, from the least.
     pub const ALL: [Self; 4] = [
         Self::None,
         Self::Degraded,
@@ -70,7 +58,6 @@ impl Impact {
         Self::Outage,
     ];
 
-    /// The name in the API.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -82,7 +69,6 @@ impl Impact {
     }
 }
 
-/// One post about an incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
     /// [`Self::FIRST`], or a random number.
@@ -93,7 +79,6 @@ pub struct Update {
     pub at: Wall,
     /// The time of the last correction. Set by the node.
     pub corrected: Option<Wall>,
-    /// The state of the incident.
     pub progress: Progress,
     /// The message, as Markdown.
     pub text: Arc<str>,
@@ -115,7 +100,6 @@ pub struct Update {
 }
 
 impl Update {
-    /// The ID of the update that creates a notice.
     pub const FIRST: u64 = 0;
     /// The ID of the empty update that marks a notice as deleted.
     const MARKER: u64 = u64::MAX;
@@ -188,7 +172,6 @@ impl Update {
     }
 }
 
-/// An incident with its updates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// A random UUID.
@@ -198,38 +181,32 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// The updates, oldest first.
     #[must_use]
     pub fn updates(&self) -> &[Arc<Update>] {
         &self.updates
     }
 
-    /// The update with this ID.
     #[must_use]
     pub fn update(&self, id: u64) -> Option<&Update> {
         self.updates.iter().find(|u| u.id == id).map(|u| &**u)
     }
 
-    /// The update that determines the state.
     #[must_use]
     pub fn latest(&self) -> &Update {
         self.updates.last().expect("there is at least one update")
     }
 
-    /// Whether the incident is unresolved.
     #[must_use]
     pub fn is_open(&self) -> bool {
         self.latest().progress != Progress::Resolved
     }
 
-    /// The current title.
     #[must_use]
     pub fn title(&self) -> &str {
         let mut updates = self.updates.iter().rev();
         updates.find_map(|u| u.title.as_deref()).unwrap_or_default()
     }
 
-    /// The currently affected services.
     #[must_use]
     pub fn services(&self) -> &[Arc<str>] {
         let mut updates = self.updates.iter().rev();
@@ -245,7 +222,6 @@ impl Notice {
         update.map_or(self.created(), |u| u.at)
     }
 
-    /// The current impact.
     #[must_use]
     pub fn impact(&self) -> Impact {
         self.updates
@@ -255,7 +231,6 @@ impl Notice {
             .unwrap_or_default()
     }
 
-    /// The worst impact that the incident has had.
     #[must_use]
     pub fn worst_impact(&self) -> Impact {
         self.updates
@@ -295,7 +270,6 @@ impl Notice {
         &self.updates[0].pages
     }
 
-    /// When the first update was posted.
     #[must_use]
     pub fn created(&self) -> Wall {
         self.updates[0].at

@@ -1,7 +1,5 @@
-//! The target counts of one view at one time, and the flags by which each target was counted.
-//!
-//! A [`super::Census`] produces an [`Overview`]. Readers use it to count and select targets without decoding
-//! their rows.
+//! The [`Overview`] that a [`super::Census`] produces, by which readers count and select targets without
+//! decoding their rows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,31 +52,26 @@ impl Flags {
         }
     }
 
-    /// Whether the target has no recent result. See [`super::Recency::is_stale`].
     #[must_use]
     pub const fn is_stale(self) -> bool {
         self.has(Self::STALE)
     }
 
-    /// Whether this node owns the target. See [`super::Recency::is_checked_here`].
     #[must_use]
     pub const fn is_checked_here(self) -> bool {
         self.has(Self::CHECKED_HERE)
     }
 
-    /// Whether the target is down or its failure is unconfirmed. See [`Row::is_outage`].
     #[must_use]
     pub const fn is_outage(self) -> bool {
         matches!(self.stored_state(), State::Down) || self.has(Self::UNCONFIRMED)
     }
 
-    /// Whether none of the target's zones has a live node. See [`Row::has_no_live_node`].
     #[must_use]
     pub const fn has_no_live_node(self) -> bool {
         self.has(Self::NO_LIVE_NODE)
     }
 
-    /// Whether the target combines the checks from several zones. See [`Row::is_overall`].
     #[must_use]
     pub const fn is_overall(self) -> bool {
         self.has(Self::OVERALL)
@@ -88,27 +81,19 @@ impl Flags {
 /// One value for each combination of [`Flags`].
 pub(super) type ByFlags<T> = [T; 256];
 
-/// The counts of one group's targets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Group {
     /// The group's name; `None` for the targets without a group.
     pub name: Option<Arc<str>>,
-    /// The number of targets in each displayed state.
     pub counts: Counts,
-    /// Targets without a recent result.
     pub stale: usize,
-    /// The number of failing targets whose failure too few nodes have confirmed.
     pub unconfirmed: usize,
 }
 
-/// The counts of one view at one time.
 #[derive(Debug)]
 pub struct Overview {
-    /// The view that was counted.
     pub view: Arc<View>,
-    /// The number of targets in each displayed state.
     pub counts: Counts,
-    /// Targets without a recent result.
     pub stale: usize,
     /// The number of failing targets whose failure too few nodes have confirmed. Their state is `unknown`,
     /// but the UI shows them as outages.
@@ -121,13 +106,11 @@ pub struct Overview {
     pub zone_checks: BTreeMap<Arc<str>, usize>,
     /// The zones of the targets and per-zone checks that have no live node to check them.
     pub unchecked_zones: Vec<Arc<str>>,
-    /// The flags of each row, by slot.
     pub(super) flags: Box<[Flags]>,
     pub(super) targets: ByFlags<usize>,
 }
 
 impl Overview {
-    /// How many targets are down or unconfirmed.
     #[must_use]
     pub const fn outages(&self) -> usize {
         self.counts.down + self.unconfirmed

@@ -1,15 +1,12 @@
 //! Decides whether a view includes a given write, for reads with `min_version`.
 //!
-//! The agent and the simulator both use [`View::reach`]. A view includes a write once this node's disk
-//! records the write's sequence number as seen. That happens when the write arrives, when a write that
-//! superseded it arrives, or when its origin is retired (taken out of use). The view's rows are then at least
-//! as new as the write (docs/internals/freshness.md).
+//! It does once this node's disk records the write as seen: when it or a write that superseded it arrives, or
+//! when its origin is retired. The rows are then at least as new as the write (docs/internals/freshness.md).
 
 use base::Version;
 
 use super::View;
 
-/// Whether a view includes a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reach {
     /// The view includes the write, or one that superseded it.
@@ -26,7 +23,6 @@ pub enum Reach {
 }
 
 impl View {
-    /// Whether this view includes `write`.
     #[must_use]
     pub fn reach(&self, write: Version) -> Reach {
         if write.seq == 0 {

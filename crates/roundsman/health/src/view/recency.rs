@@ -1,7 +1,6 @@
-//! Decides whether a target's result is recent, and which state readers show.
+//! Decides whether a target's result is recent, and which state readers show (docs/internals/freshness.md).
 //!
-//! A status is not rewritten after each check, so its recency needs other evidence, such as a watermark. The
-//! agent and the simulator share this rule. See `docs/internals/freshness.md`.
+//! A status is not rewritten after each check, so its recency needs other evidence, such as a watermark.
 
 use base::{Duration, Slot, Time, Wall};
 use model::alerting::after;
@@ -13,15 +12,12 @@ use crate::cluster::{Basis, Dated};
 
 /// The node's state that is needed to judge staleness but is not in a [`View`], such as its check times.
 pub trait Observer {
-    /// The node's name and zone.
     fn identity(&self) -> (&str, &str);
     /// The time of this node's last conclusive check of a target.
     fn last_check(&self, slot: Slot) -> Option<Time>;
-    /// The time of this node's last passed check of a target.
     fn last_pass(&self, slot: Slot) -> Option<Time>;
     /// Whether this node's last check of a target had no result.
     fn is_inconclusive(&self, slot: Slot) -> bool;
-    /// The wall clock.
     fn wall(&self) -> Wall;
     /// How the node's previous process ended.
     fn last_run(&self) -> Option<LastRun>;
@@ -45,7 +41,6 @@ impl std::fmt::Debug for Recency<'_> {
 }
 
 impl<'a> Recency<'a> {
-    /// Evaluates the rows of `view` at `now`.
     #[must_use]
     pub const fn new(view: &'a View, observer: &'a dyn Observer, now: Time) -> Self {
         Self {
@@ -56,7 +51,6 @@ impl<'a> Recency<'a> {
         }
     }
 
-    /// Whether the observer owns `row`.
     #[must_use]
     pub fn is_checked_here(&self, row: &Row) -> bool {
         let (name, zone) = self.observer.identity();
@@ -72,7 +66,6 @@ impl<'a> Recency<'a> {
         zones.is_none_or(|zones| zones.iter().any(|it| **it == *zone))
     }
 
-    /// Whether `row` has no recent result.
     #[must_use]
     pub fn is_stale(&self, row: &Row) -> bool {
         // No result is expected of these, so none is overdue.
@@ -104,7 +97,6 @@ impl<'a> Recency<'a> {
         }
     }
 
-    /// The status of `row` with the state of [`Self::state`].
     #[must_use]
     pub fn status(&self, row: &Row) -> Status {
         let mut status = row.status();

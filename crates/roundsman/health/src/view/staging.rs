@@ -1,8 +1,5 @@
-//! Holds changes back from readers until they are on disk.
-//!
-//! Changes are collected into a batch with its writes. Once the batch is on disk, the view is
-//! published, then the events, then the responses, so that a client that is notified of a change
-//! also finds it in the view.
+//! Holds changes back from readers until they are on disk. The view is then published before the events and
+//! the responses, so that a client that is notified of a change also finds it in the view.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -19,7 +16,6 @@ use crate::targets::{Pauses, Row, Rows, place};
 /// A target's new row; `None` if the target was removed.
 type Change = (Slot, Option<Row>);
 
-/// Changes that become visible together.
 #[derive(Debug, Default)]
 pub(crate) struct Stage {
     changes: Vec<Change>,
@@ -74,7 +70,6 @@ impl Stage {
     }
 }
 
-/// The changes that readers cannot see yet.
 #[derive(Debug, Default)]
 pub(crate) struct Staging {
     /// The changes of the current input.
@@ -90,7 +85,6 @@ pub(crate) struct Staging {
     view: Arc<View>,
     /// For each slot with unpublished changes of owners, the latest owners and the number of those changes.
     pending_owners: BTreeMap<Slot, (Owned, u32)>,
-    /// The number of pending changes in each chunk of rows.
     pending_by_chunk: BTreeMap<usize, u32>,
 }
 
@@ -173,12 +167,10 @@ impl Staging {
         self.is_ready = !self.ready.is_empty();
     }
 
-    /// Whether anything waits for the next view.
     pub(crate) const fn is_ready(&self) -> bool {
         self.is_ready
     }
 
-    /// Whether a request is waiting for the next view.
     pub(crate) fn is_awaited(&self) -> bool {
         self.ready.is_awaited()
     }
@@ -237,11 +229,8 @@ impl Staging {
 /// The changes made by a config reload. Names are in the order of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Diff {
-    /// New targets.
     pub added: Vec<Arc<str>>,
-    /// Targets whose definition has changed.
     pub changed: Vec<Arc<str>>,
-    /// Targets that are gone.
     pub removed: Vec<Arc<str>>,
     /// The number of unchanged targets, which keep their counters.
     pub unchanged: usize,

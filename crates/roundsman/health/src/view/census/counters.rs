@@ -45,7 +45,6 @@ impl Counters {
         self.count(shown, row, flags, -1);
     }
 
-    /// Updates the counts for a target that has become stale, or is no longer stale.
     pub(super) fn replace(&mut self, target: &Row, old: Flags, new: Flags) {
         let group = target.group();
         self.count_state(group, new, 1);

@@ -1,7 +1,5 @@
-//! Proves that a row's check is recent without decoding the row.
-//!
-//! [`Recency`] defines what is recent. The proofs here are only shortcuts: a row without a proof is decoded
-//! and passed to [`Recency`], which costs time but gives the same counts.
+//! Proves that a row's check is recent without decoding the row. These are only shortcuts: a row without a
+//! proof is passed to [`Recency`], which costs time but gives the same counts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,10 +16,8 @@ const DRIFT: Duration = Duration::from_millis(500);
 /// Marks a row that belongs to no [`Class`], such as a paused target.
 const NO_CLASS: u16 = u16::MAX;
 
-/// A target's check interval and timeout.
 type Pace = (Duration, Duration);
 
-/// The view, the node and the clock readings for one update of the census.
 pub(super) struct UpdateContext<'a> {
     pub(super) view: &'a View,
     pub(super) observer: &'a dyn Observer,
@@ -97,7 +93,6 @@ impl Class {
 
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
-    /// The evidence of each row, by slot.
     entries: Vec<Entry>,
     classes: Vec<Class>,
     by_pace: BTreeMap<Pace, u16>,

@@ -10,7 +10,6 @@ use model::alerting::after;
 use super::{Notice, Progress, Update};
 use crate::cluster::Answer;
 
-/// The limit on unresolved notices.
 pub const OPEN_MAX: usize = 50;
 /// The most updates in one notice. An update that resolves an open notice is accepted beyond the limit.
 pub const UPDATES_MAX: usize = 50;
@@ -26,7 +25,6 @@ const HELD_MIN: Duration = Duration::from_hours(24);
 /// A key of the store with its new value, or `None` to delete it.
 type Write = (Vec<u8>, Option<Vec<u8>>);
 
-/// A requested change to the notice with the given ID.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// Adds an update. [`Update::FIRST`] creates the notice.
@@ -35,7 +33,6 @@ pub enum Change {
     Correct(Arc<str>, Box<Update>),
     /// Removes the update with this ID, which must not be the first.
     Remove(Arc<str>, u64),
-    /// Deletes the notice with all its updates.
     Delete(Arc<str>),
 }
 
@@ -149,7 +146,6 @@ impl Notices {
         self.rewrite(now, id, update.id, Some(update))
     }
 
-    /// Replaces or removes an existing update.
     fn rewrite(
         &mut self,
         now: Time,
