@@ -81,7 +81,6 @@ pub(crate) struct Context<'a> {
     pub(crate) active: &'a mut ActiveChecks,
     pub(crate) targets: &'a Targets,
     pub(crate) staging: &'a Staging,
-    /// The node is configured to run without peers.
     pub(crate) is_alone: bool,
     /// Whether the config file has yet to be loaded, and so may still override targets from the API.
     pub(crate) is_booting: bool,
@@ -105,18 +104,15 @@ impl<'a> Context<'a> {
         self.targets.is_live(slot)
     }
 
-    /// The catalogue's entry for the target with this name; `None` if no such target is defined.
     pub(crate) fn known(&self, name: &str) -> Option<Entry> {
         self.targets.get(name)
     }
 
-    /// The slot of the target with this name; `None` if no such target is defined.
     pub(crate) fn slot_of(&self, name: &str) -> Option<Slot> {
         self.targets.get(name).map(|entry| entry.slot)
     }
 
-    /// The real row of a target that is overridden as `unknown` because none of its zones has a
-    /// live node. Returns `None` for any other target.
+    /// The stored row of a target, if it [is overridden](Self::is_overridden_as_unknown).
     pub(crate) fn real_row_if_overridden(&self, slot: Slot) -> Option<&'a Row> {
         self.targets.overridden_rows().get(&slot)
     }
@@ -126,8 +122,7 @@ impl<'a> Context<'a> {
         self.real_row_if_overridden(slot).is_some()
     }
 
-    /// A target's row with its stored status, even while the target is
-    /// [overridden](Self::real_row_if_overridden).
+    /// A target's row with its stored status, even while the target is overridden.
     pub(crate) fn real_row(&self, slot: Slot) -> &'a Row {
         self.real_row_if_overridden(slot)
             .unwrap_or_else(|| self.row(slot))
@@ -145,7 +140,6 @@ impl<'a> Context<'a> {
         self.active[slot.index()].role == Role::Owner
     }
 
-    /// Whether every eligible node has yielded a target, so that no node is expected to get a result for it.
     pub(crate) fn is_yielded_by_all(&self, slot: Slot) -> bool {
         self.owned(slot).is_yielded_by_all
     }
@@ -155,12 +149,10 @@ impl<'a> Context<'a> {
         self.active[slot.index()].role != Role::None
     }
 
-    /// Whether any other member is alive or only suspected.
     pub(crate) fn has_live_peer(&self) -> bool {
         self.cluster.living_in(None) > 1
     }
 
-    /// The zones that a target is restricted to.
     pub(crate) fn zones_of(&self, slot: Slot) -> Option<&Zones> {
         self.cluster.ownership.zones_of(slot)
     }

@@ -1,6 +1,6 @@
-//! Bugs that tests inject to prove that an invariant checker detects them.
+//! The [`Defect`]s that tests can inject.
 
-/// A bug that can be injected into a node.
+/// A deliberate bug that a test injects into a node, to prove that an invariant checker detects it.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
@@ -121,8 +121,7 @@ pub enum Defect {
 }
 
 impl Defect {
-    /// Whether this defect is the injected one. Always false in the product, because only tests
-    /// enable the feature `defects`.
+    /// Always false in the product, because only tests enable the feature `defects`.
     pub(crate) fn is_in(self, injected: Option<Self>) -> bool {
         cfg!(any(test, feature = "defects")) && injected == Some(self)
     }
@@ -133,6 +132,5 @@ impl Defect {
     }
 }
 
-/// Whether this build supports injected defects.
 #[doc(hidden)]
 pub const HAS_DEFECTS: bool = cfg!(feature = "defects");
