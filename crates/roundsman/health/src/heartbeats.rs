@@ -1,11 +1,9 @@
-//! The component that stores the heartbeats of `push` targets and evaluates their checks.
+//! Stores the heartbeats of `push` targets and evaluates their checks
+//! (docs/reference/heartbeats.md).
 //!
-//! A *job* is the program, such as a cron job, that sends them. docs/reference/heartbeats.md has the rules.
-//!
-//! Any node may receive a heartbeat, and writes it to the job's record (`record.rs`, `replication.rs`). Owners and
-//! voters all evaluate that record (`check.rs`), so the job's deadline is the same on every node and across
-//! restarts. A deadline is extended if the heartbeat may have been lost (`contact.rs`). Past runs are
-//! stored beside the record (`log.rs`). Start reading at [`Heartbeats::check`], and drain [`Heartbeats::poll`] after every call.
+//! Any node may write a heartbeat to the [`Job`]'s [`Record`]. Owners and voters all evaluate that
+//! record, so the deadline is the same on every node and across restarts. Start reading at
+//! [`Heartbeats::check`], and drain [`Heartbeats::poll`] after every call.
 
 mod check;
 mod contact;
@@ -36,9 +34,7 @@ pub(crate) use waits::{Runs, is_waiting};
 /// The result of one run, as a job reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// Whether the run succeeded.
     pub is_well: bool,
-    /// How long the run took.
     pub took: Option<Duration>,
     /// The text of the report: a one-line summary and, for a failure, the last lines of the job's output.
     pub words: Box<str>,
@@ -47,27 +43,24 @@ pub struct Heartbeat {
 /// A hash of the ID that a job has given to a run, if any.
 pub type RunId = Option<u64>;
 
-/// What a job sends.
+/// What a job sends. A *run* is one execution of the job. It ends with a heartbeat, and may
+/// announce its start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// A run has started.
     Start(RunId),
     /// A message that has no effect on the state.
     Log(Box<str>),
-    /// A run has ended.
     Finish(Heartbeat, RunId),
     /// The complete form of a `Finish` that was submitted while its request was still arriving.
     Amend(Heartbeat, RunId),
 }
 
-/// An action that `Heartbeats` requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// Check the target at once, if this node owns it.
     CheckNow(Slot),
     /// Check the target again at the given time, or up to one second later.
     Retry(Slot, Time),
-    /// Test the uplink.
     TestUplink(crate::uplink::Input),
     /// Set the target to `unknown`, with this detail.
     Unknown(Slot, Option<Arc<str>>),
@@ -77,7 +70,7 @@ pub(crate) enum Effect {
     RecordChanged(Arc<str>),
 }
 
-/// The heartbeat records of all jobs, and the state needed to tell whether a heartbeat may have been lost.
+/// The state of all jobs, and what is needed to tell whether a heartbeat may have been lost.
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeats {
     calendar: Calendar,
@@ -86,8 +79,7 @@ pub(crate) struct Heartbeats {
     slots: BTreeSet<Slot>,
     /// Jobs whose timestamps have not been compared with this node's clock yet.
     unstamped: BTreeSet<Arc<str>>,
-    /// The jobs that were loaded at startup. Once the node is ready, it extends the deadlines of those jobs
-    /// whose heartbeats may have been lost while the node was down.
+    /// The jobs that were loaded at startup, for [`Self::allow_for_restart`].
     restored: Vec<Arc<str>>,
     /// The node started from a backup, which lacks the heartbeats that arrived after it was made.
     is_from_backup: bool,
@@ -145,7 +137,6 @@ impl Heartbeats {
         self.slots.contains(&slot)
     }
 
-    /// Notes that a notification about a target has been recorded.
     pub(crate) fn notified(&mut self, target: &str) {
         if let Some(job) = self.jobs.get_mut(target) {
             job.is_notified = true;

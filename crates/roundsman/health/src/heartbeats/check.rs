@@ -16,8 +16,8 @@ use crate::verdicts::Verdicts;
 const LATE: &str = "the heartbeat is late, unless it was sent while no node could receive it";
 
 impl Heartbeats {
-    /// Checks a `push` target; returns `None` for other kinds of target. `has_sinks` is whether any sink is
-    /// configured, and so whether a failure will be notified.
+    /// `None` unless the target is a `push` target. `has_sinks` is whether a failure will be
+    /// notified.
     pub(crate) fn check(
         &mut self,
         cx: &mut Context<'_>,

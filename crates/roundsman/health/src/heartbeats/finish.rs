@@ -24,7 +24,6 @@ const RETRIED_WITHIN: Duration = Duration::from_secs(50);
 /// listed in full, but the log is written no more often than the record in the long run.
 const BURST_EVERY: Duration = Duration::from_secs(12);
 
-/// A result as it reaches this node.
 #[derive(Debug)]
 pub(super) struct Arrival {
     pub(super) heartbeat: Heartbeat,

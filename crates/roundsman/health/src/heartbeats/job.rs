@@ -1,8 +1,7 @@
-//! Decides whether a job is late, from its replicated record and this node's clocks.
+//! Decides whether a job is late, from its record and this node's clocks ([`Job::evaluate`]).
 //!
-//! A node that sees a heartbeat arrive measures its age on the monotonic clock, so no wall clock matters.
-//! Only a node that learns of the heartbeat later relies on the record's timestamps. Start reading at
-//! [`Job::evaluate`]. The store and target ownership are outside this module.
+//! A node that sees a heartbeat arrive measures its age on the monotonic clock, so no wall clock
+//! matters. Only a node that learns of the heartbeat later relies on the record's timestamps.
 
 use base::{Duration, Time, Wall};
 use model::alerting::after;
@@ -14,7 +13,6 @@ use super::{Heartbeat, Record};
 use crate::targets::FIRST_HEARTBEAT;
 use crate::timing::{CLOCK_TOLERANCE, EXTENSION_MAX, JITTER, STEP_MIN, micros};
 
-/// The current time on both clocks, and the calendar.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Now {
     pub(crate) time: Time,
@@ -33,7 +31,8 @@ enum Basis {
     Guess,
 }
 
-/// A job's record with the age of its last heartbeat.
+/// A *job* is a program, such as a cron job, that sends heartbeats to a `push` target instead of
+/// being probed. This is its record with the age of its last heartbeat.
 #[derive(Debug)]
 pub(crate) struct Job {
     pub(crate) record: Record,
@@ -54,7 +53,7 @@ pub(crate) struct Job {
 }
 
 impl Job {
-    /// Creates a job from its record. `is_live` means that the record was written a moment ago.
+    /// `is_live` means that the record was written a moment ago.
     pub(crate) fn new(record: Record, now: Now, is_live: bool) -> Self {
         let mut job = Self {
             record,
@@ -277,7 +276,7 @@ impl Job {
         self.age(now).checked_sub(due).filter(|_| is_open)
     }
 
-    /// Checks whether the job has failed or is late. Returns the result and its detail text.
+    /// Returns the result of a check, and its detail text.
     pub(crate) fn evaluate(
         &mut self,
         push: &Push,
@@ -329,7 +328,6 @@ impl Job {
         self.missed(push, now)
     }
 
-    /// The result and the detail text for a job whose deadline has passed.
     fn missed(&mut self, push: &Push, now: Now) -> (CheckResult, String) {
         // A run that started after the deadline is not why the deadline was missed.
         let overdue = self.overdue(push, now).min(push.grace);

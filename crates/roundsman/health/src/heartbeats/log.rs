@@ -21,7 +21,6 @@ use crate::timing::CLOCK_TOLERANCE;
 /// A few more than the runs that are listed, because one that two nodes have written may take two places.
 const PLACES: u8 = 24;
 
-/// A run in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
     /// Identifies the run across updates. Unlike `run`, it is never reused.
@@ -168,7 +167,6 @@ impl Heartbeats {
         }
     }
 
-    /// Writes or deletes one place of a log.
     pub(crate) fn write_run(
         &mut self,
         cx: &mut Context<'_>,
@@ -183,7 +181,6 @@ impl Heartbeats {
         version
     }
 
-    /// Applies a change of a log in the store.
     pub(crate) fn run_stored(&mut self, cx: &Context<'_>, target: &Arc<str>, place: u8) {
         let key = Key::Run(Arc::clone(target), place);
         let held = cx.cluster.store.entries(&key.to_bytes());

@@ -131,7 +131,6 @@ impl Record {
         self.receipts >= Some(RECEIPTS_MIN)
     }
 
-    /// How long the last run took.
     pub(super) fn took(&self) -> Option<Duration> {
         self.last.as_ref()?.took
     }
@@ -180,7 +179,6 @@ impl Record {
         }
     }
 
-    /// Combines two concurrent writes.
     pub(crate) fn merge(mut self, mut other: Self) -> Self {
         if other.rank() > self.rank() {
             std::mem::swap(&mut self, &mut other);

@@ -66,7 +66,6 @@ impl Heartbeats {
         job.or_insert_with(|| Job::new(Record::expecting(now.wall), now, true))
     }
 
-    /// Applies a change of a job's record in the store.
     pub(crate) fn record_stored(&mut self, cx: &Context<'_>, target: &Arc<str>) {
         let held = cx.cluster.store.entries(&key_of(target));
         if self.pending.settle(target, &held) {

@@ -1,5 +1,3 @@
-//! Reports a job's runs and messages.
-
 use base::{Duration, Slot};
 
 use super::Heartbeats;
@@ -21,7 +19,6 @@ impl Heartbeats {
         })
     }
 
-    /// How long the last run took, if the target is a job.
     pub(crate) fn run_time(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
         let row = cx.targets.rows().get(*self.slots.get(&slot)?)?;
         self.jobs.get(row.name())?.record.took()

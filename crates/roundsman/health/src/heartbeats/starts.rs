@@ -1,9 +1,9 @@
 //! The runs that a job has started and not finished.
 //!
-//! They are part of the record of the previous heartbeat, and do not change its rank.
-//! Their times are on the job's
-//! logical clock ([`Job::clock`]). A record also names the runs that have finished last, so that a merge can tell
-//! a finished run from one whose start the other writer had not seen. If that stays open, the run has finished.
+//! They are part of the record of the previous heartbeat, and do not change its rank. Their times
+//! are on the job's logical clock ([`Job::clock`]). A record also names the runs that have finished
+//! last, so that a merge can tell a finished run from one whose start the other writer had not
+//! seen. If that stays open, the run has finished.
 
 use std::ops::RangeInclusive;
 
@@ -22,7 +22,6 @@ const UNNAMED_MAX: usize = 20;
 /// The most finished runs that a record names.
 const FINISHES_MAX: usize = 8;
 
-/// The start of an unfinished run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Start {
     pub(super) at: Wall,
@@ -48,7 +47,6 @@ impl Start {
         self.extended.is_none() && !self.is_firm
     }
 
-    /// Withdraws an extension of the deadline.
     pub(super) const fn reject_extension(&mut self) {
         self.is_firm |= self.extended.is_some();
     }

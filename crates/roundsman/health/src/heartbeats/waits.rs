@@ -1,7 +1,5 @@
-//! A job's wait for its first run after a cover, such as a maintenance window, has ended.
-//!
-//! `incidents/holds/jobs.rs` decides which jobs wait, and has the owner store the end in
-//! `Status::resumed`.
+//! Times a job's wait for its first run after a suppression, such as a maintenance window, has
+//! ended. [`Holds`](crate::incidents::holds::Holds) decides which jobs wait.
 
 use base::{Slot, Wall};
 use model::alerting::after;
@@ -11,7 +9,6 @@ use super::Heartbeats;
 use crate::context::Context;
 use crate::timing::{EXTENSION_MAX, NEXT_RUN_SOON};
 
-/// A job's last run and its next.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Runs {
     /// When the last heartbeat arrived, or when the first became expected.
