@@ -1,17 +1,5 @@
 //! Decides what a status page sends to one sink, when, and from which node.
 //!
-//! A *bulletin* is one message to the subscribers of a page. It reports one of these:
-//!
-//! - An *update* ([`Post`]) of a notice that an operator has put on the page.
-//! - A *period* of maintenance, which is one occurrence of a maintenance *window*. A period is
-//!   *announced* when it appears on the page, and *withdrawn* if it leaves before its end.
-//!
-//! Every node has the page, but subscribers should get each bulletin once. The *record*
-//! ([`Record`]) lists what has been sent, and the result of the latest attempt. Each node keeps a
-//! copy, and merges it with the one in the replicated store. No node is elected to send. Instead,
-//! each has a *turn*, which is later than that of the node before it, and sends only if the record
-//! still lacks the bulletin by then.
-//!
 //! `docs/internals/bulletins.md` has the specification. Start reading at [`Subscription::handle`].
 //! It does not know the texts, and runs beside the node instead of inside it.
 
@@ -45,19 +33,18 @@ const MESSAGES_PER_PERIOD: u32 = 8;
 /// The start and end of a period of maintenance.
 pub type Span = (Wall, Wall);
 
-/// An update of a notice on the page.
+/// An update of a notice that an operator has put on the page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Post {
     /// Identifies the update among those of all notices.
     pub id: u64,
-    /// When it was posted.
     pub at: Wall,
 }
 
-/// A period of maintenance on the page.
+/// A *period* of maintenance: one occurrence of a maintenance window. It is *announced* when it
+/// appears on the page, and *withdrawn* if it leaves before its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planned {
-    /// Its times.
     pub span: Span,
     /// Identifies its window.
     pub window: u64,
@@ -73,7 +60,6 @@ pub struct Planned {
 /// What a node knows at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
-    /// The wall clock.
     pub wall: Wall,
     /// The updates, in the order in which to send them.
     pub posts: Vec<Post>,
@@ -90,10 +76,9 @@ pub struct Snapshot {
     pub is_unsettled: bool,
 }
 
-/// What a bulletin reports.
+/// What a bulletin reports. A *bulletin* is one message to the subscribers of a status page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum News {
-    /// An update of a notice.
     Post(Post),
     /// A period, and the one that it replaces.
     Planned(Planned, Option<Span>),
@@ -101,7 +86,6 @@ pub enum News {
     Withdrawn(Span),
 }
 
-/// An event for a [`Subscription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// The present state. Only this starts a delivery, so that nothing is sent that has left the
@@ -111,23 +95,24 @@ pub enum Input {
     Answered(Wall, Answer),
 }
 
-/// An effect of a [`Subscription`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send a bulletin, and report the result.
     Send {
         /// The same on all nodes and in all attempts.
         id: u64,
-        /// The content.
         news: News,
         /// The recipients that have it already.
         reached: Vec<u64>,
     },
-    /// Write the record to the store.
     Store(Box<Record>),
 }
 
 /// One node's part in the bulletins of one page to one sink.
+///
+/// Subscribers should get each bulletin once, but no node is elected to send. Instead, each has a
+/// *turn*, later than that of the node before it, and sends only if the [`Record`] still lacks the
+/// bulletin by then.
 #[derive(Debug)]
 pub struct Subscription {
     node: Arc<str>,
@@ -139,7 +124,6 @@ pub struct Subscription {
     record: Option<Record>,
     /// The last write, and when to repeat it.
     written: Option<(Record, Time)>,
-    /// See [`Snapshot::nodes`].
     nodes: Vec<Arc<str>>,
     /// Nothing is sent before this time, because `nodes` has changed.
     settled_at: Time,
@@ -154,7 +138,6 @@ pub struct Subscription {
 /// This node's wait for its turn to send the next bulletin.
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
-    /// The ID of the bulletin.
     id: u64,
     /// The serial number of the latest attempt by any node. Each recorded attempt raises it.
     serial: u64,
@@ -163,8 +146,8 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// The wait for the bulletin `id`. The `previous` wait goes on, unless it was for another
-    /// bulletin, or some node has since recorded an attempt and so raised `attempt_count`.
+    /// The `previous` wait goes on, unless the bulletin differs or some node has recorded an
+    /// attempt.
     fn resume_or_start(previous: Option<Self>, id: u64, attempt_count: u64, now: Time) -> Self {
         match previous {
             Some(waiting) if waiting.id == id && waiting.serial == attempt_count => waiting,
@@ -196,7 +179,6 @@ impl Subscription {
         }
     }
 
-    /// Handles an event.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
             Input::Seen(snapshot) => self.apply_snapshot(now, &snapshot),
@@ -211,7 +193,6 @@ impl Subscription {
         }
     }
 
-    /// The next effect.
     pub fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -222,7 +203,6 @@ impl Subscription {
         self.deadline
     }
 
-    /// Takes in the present state, and starts a delivery if one is due.
     fn apply_snapshot(&mut self, now: Time, snapshot: &Snapshot) {
         self.deadline = None;
         self.sync_record(now, snapshot);
@@ -231,8 +211,7 @@ impl Subscription {
         self.send_if_due(now, snapshot);
     }
 
-    /// Merges the stored record into this node's copy, or creates the first record. Writes the
-    /// result to the store if it differs from what is there.
+    /// Merges the stored record into this node's copy, and writes any difference back.
     fn sync_record(&mut self, now: Time, snapshot: &Snapshot) {
         if let Some(stored) = &snapshot.stored {
             match &mut self.record {
@@ -305,7 +284,6 @@ impl Subscription {
             return;
         };
 
-        // The wait starts again whenever any node records an attempt.
         let attempt_count = record.attempt.serial;
         let waiting = Waiting::resume_or_start(previous_wait, id, attempt_count, now);
         self.waiting = Some(waiting);
@@ -324,11 +302,10 @@ impl Subscription {
         }
 
         self.in_flight = Some((id, content));
-        let recipients_to_skip = last_attempt.reached;
         self.outputs.push_back(Output::Send {
             id,
             news: content,
-            reached: recipients_to_skip,
+            reached: last_attempt.reached,
         });
     }
 
@@ -380,8 +357,6 @@ fn next_bulletin(
         .or_else(|| next_withdrawal(record, shown, snapshot.wall))
 }
 
-/// The next announcement of maintenance, with its ID. `shown` lists the periods of maintenance on
-/// the status page, and `record` what subscribers have received.
 fn next_announcement(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
     // Announce nothing that the record has no room to remember, or it would be sent repeatedly.
     let is_record_full = record.unended_periods(wall).count() >= record::PERIODS_MAX;
@@ -407,7 +382,6 @@ fn next_announcement(record: &Record, shown: &[Planned], wall: Wall) -> Option<(
     Some((id, News::Planned(*period, replaced)))
 }
 
-/// The bulletin, with its ID, that withdraws an announced period that is no longer `shown`.
 fn next_withdrawal(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
     // The window may go on with a period that gets no announcement. A withdrawal would then leave
     // subscribers to believe that there is no maintenance.
@@ -453,8 +427,8 @@ enum Outcome {
     Retry(Arc<str>),
 }
 
-/// Records the sink's `answer` to the bulletin `id`. Operators see the time of the delivery or the
-/// error. Unless the bulletin needs a retry, it is marked as sent.
+/// Unless the bulletin needs a retry, marks it as sent. Operators see the time of the delivery or
+/// the error.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
     let mut attempt = next_attempt_assuming_failure(&record.attempt, id);
     let outcome = apply_answer(&mut attempt, answer);
@@ -477,7 +451,7 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     record.trim();
 }
 
-/// The attempt that follows `latest`, with one more failure of the bulletin `id` and a longer
+/// The attempt that follows `latest`, with one more failure of the bulletin `id` and a doubled
 /// pause. Those values matter only if the bulletin fails, so they are harmless after a delivery.
 fn next_attempt_assuming_failure(latest: &Attempt, id: u64) -> Attempt {
     let previous = latest.if_for_bulletin_or_default(id);
@@ -486,14 +460,13 @@ fn next_attempt_assuming_failure(latest: &Attempt, id: u64) -> Attempt {
         serial: latest.serial + 1,
         id,
         failures,
-        pause: back_off(failures),
+        pause: Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX),
         reached: previous.reached,
         failure: None,
     }
 }
 
-/// Decides what `answer` means for the bulletin. Notes in `attempt` which recipients were reached,
-/// or the pause that the sink has asked for.
+/// Also notes in `attempt` which recipients were reached, or the pause that the sink has asked for.
 fn apply_answer(attempt: &mut Attempt, answer: Answer) -> Outcome {
     match answer {
         Answer::Delivered => Outcome::Delivered,
@@ -517,12 +490,6 @@ fn apply_answer(attempt: &mut Attempt, answer: Answer) -> Outcome {
     }
 }
 
-/// The pause before the next attempt, which doubles with each of the bulletin's `failures`.
-fn back_off(failures: u32) -> Duration {
-    Duration::from_secs(1 << failures.min(16)).min(BULLETIN_RETRY_MAX)
-}
-
-/// Records that a bulletin needs no further attempt.
 fn mark_sent(record: &mut Record, news: News) {
     match news {
         News::Post(post) => {

@@ -1,12 +1,4 @@
-//! What one status page has sent to one sink.
-//!
-//! A *bulletin* is one message to the page's subscribers. It reports an *update* (or *post*) of a
-//! notice, or it announces or withdraws a *period* of maintenance. A period is one occurrence of a
-//! maintenance *window*, and is identified by its start and end.
-//!
-//! Any node may send a bulletin, so each keeps a copy of the [`Record`] and merges the others' into
-//! it. Copies can be merged in any order. The record is stored as one *item*, a replicated value of
-//! limited size.
+//! The replicated record of a subscription, and its encoding.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,14 +25,16 @@ mod tag {
     pub(super) const DELIVERED: u64 = 6;
 }
 
-/// The replicated state of a subscription.
+/// What one status page has sent to one sink, and the result of the latest attempt.
+///
+/// Any node may send, so each keeps a copy and merges the others' into it. It is stored as one
+/// item, whose size is limited.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
     /// Earlier updates are not sent. It never decreases, so no reading of a clock may advance it.
     pub(super) since: Wall,
     /// The updates that were sent, by ID, each with the time at which it was posted.
     pub(super) posts: BTreeMap<u64, Wall>,
-    /// The periods of maintenance that were announced or withdrawn.
     pub(super) periods: BTreeMap<Span, Announcement>,
     pub(super) attempt: Attempt,
     /// When the sink last accepted a bulletin.
@@ -52,7 +46,6 @@ pub struct Record {
 pub(super) struct Announcement {
     /// Grows with each message, and is odd while the period is announced.
     pub(super) count: u32,
-    /// Identifies the period's window.
     pub(super) window: u64,
     /// How many windows had these times when the period was announced.
     pub(super) parts: u32,
@@ -82,7 +75,6 @@ impl Announcement {
 pub(super) struct Attempt {
     /// Counts the attempts at all bulletins. In a merge, the greater number wins.
     pub(super) serial: u64,
-    /// The ID of the bulletin.
     pub(super) id: u64,
     /// How often this bulletin has failed.
     pub(super) failures: u32,
@@ -95,7 +87,6 @@ pub(super) struct Attempt {
 }
 
 impl Attempt {
-    /// This attempt if it was at the bulletin `id`, or else an empty one without failures.
     pub(super) fn if_for_bulletin_or_default(&self, id: u64) -> Self {
         if self.id == id {
             self.clone()
@@ -144,8 +135,7 @@ impl Record {
             .map_or(0, |announcement| announcement.count)
     }
 
-    /// Merges another node's copy into this one. Each part keeps the greater value, so the order of
-    /// merges does not matter.
+    /// Each part keeps the greater value, so the order of merges does not matter.
     pub(super) fn merge(&mut self, other: &Self) {
         self.since = self.since.max(other.since);
         self.delivered = self.delivered.max(other.delivered);
@@ -197,8 +187,7 @@ impl Record {
         }
     }
 
-    /// Encodes the record for the store. Each part is a numbered field, so that a reader
-    /// can skip unknown parts.
+    /// Each part is a numbered field, so that a reader can skip unknown parts.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
@@ -242,7 +231,7 @@ impl Record {
         w.finish()
     }
 
-    /// Reads a record that [`Self::encode`] has written. Skips any fields of newer releases.
+    /// Skips any fields of newer releases.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut record = Self::default();
