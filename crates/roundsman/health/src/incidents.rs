@@ -1,33 +1,13 @@
-//! Finds out what is wrong with targets, nodes and zones, and tells the alerts state machine.
+//! Finds out what is wrong with targets, nodes and zones, and tells the alerts state machine, which
+//! reads neither the targets nor the store.
 //!
-//! The state machine (`alerts.rs`) decides what to send, but reads neither the targets nor the
-//! store. This component connects it to both. For example, when a target goes down:
+//! A changed row is queued ([`Incidents::queue_for_examination`]) and described as a
+//! [`Subject`](model::alerting::Subject) in the next [`Incidents::turn`]. The resulting messages
+//! and delivery records leave through [`Incidents::execute_outputs`]. Every node applies the stored
+//! records ([`Incidents::entry_stored`]), so that it can take over a sink.
 //!
-//! 1. Its row changes, so it is queued for examination ([`Incidents::queue_for_examination`]).
-//! 2. The next turn describes it to the state machine as a *subject*, which is a target, node or
-//!    zone with its *incidents*, the things that are wrong with it ([`Incidents::turn`]).
-//! 3. The state machine asks for a message to a *sink* (a destination for notifications), and for
-//!    writes of *delivery records*, which tell all nodes what that sink may have received
-//!    ([`Incidents::execute_outputs`]).
-//! 4. Every node passes the stored records to its own state machine ([`Incidents::entry_stored`]),
-//!    so that it can take over as the *sender*, the one node that notifies that sink.
-//!
-//! `incidents/entries.rs` writes and applies the store entries.
-//!
-//! Drain [`Incidents::poll`] after every call. Without a sink, the component still follows gaps and
-//! absences, for the journal (the history of incidents).
-//!
-//! Other terms:
-//!
-//! - A *slot* is a target's index on this node, and a *row* has its definition and status.
-//! - A turn examines one *slice* of the queued targets. The rest is the *backlog*.
-//! - A *gap* is a time in which no node can check a target. An *absence* is a time in which a node
-//!   or a whole zone is missing.
-//! - A *pending* incident lacks evidence, so sinks get neither an alert nor a recovery for it.
-//! - A *hold* keeps an incident pending until the target fails again, for example after a
-//!   maintenance window has ended.
-//! - A *recheck* is the check of a target whose outage was only added to an earlier alert, and so
-//!   has not made a pager ring. If the recheck fails, the outage gets an alert of its own.
+//! Drain [`Incidents::poll`] after every call. Without a sink, gaps and absences are still
+//! followed, for the journal.
 
 pub(crate) mod absences;
 mod condition;
@@ -71,12 +51,9 @@ pub(crate) use nodes::Attendance;
 use recurrence::Recurrences;
 use warnings::Thresholds;
 
-/// An action that the `incidents` component requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Send this message to its sink.
     Send(Box<alerts::Message>),
-    /// The state of alerting has changed.
     Status(Arc<alerts::AlertStatus>),
     /// These are now the warnings of the named target, which may no longer exist.
     Warned(Arc<str>, Arc<[Warning]>),
@@ -90,20 +67,19 @@ pub(crate) enum Effect {
 #[derive(Debug, Default)]
 pub(crate) struct Incidents {
     alerts: Alerts,
-    /// Whether any sink is configured.
     has_sinks: bool,
     /// The targets to examine, usually because their rows have changed. May have duplicates.
     to_examine: Vec<Slot>,
-    /// The names of the targets that have been removed since the last turn.
+    /// The targets that have been removed since the last turn.
     removed_targets: Vec<Arc<str>>,
     /// How many queued targets one turn may examine.
     slice: usize,
-    /// When to continue the work that did not fit into the last turn; `None` if there is none.
+    /// When to continue the *backlog*, the work that did not fit into the last turn; `None` without
+    /// one.
     backlog_at: Option<Time>,
     /// Whether `to_examine` still has targets from [`Self::queue_all_for_examination`].
     is_reviewing_all: bool,
     gaps: Gaps,
-    /// The gaps as the journal records them.
     journal_gaps: JournalGaps,
     pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
@@ -135,7 +111,6 @@ pub(crate) struct Incidents {
     awaiting_second_disk: BTreeMap<Version, u64>,
     /// When the last confirmed one of those writes will have reached all connected nodes.
     records_spread_at: Time,
-    /// The nodes and zones that are missing now.
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
     zone_losses: BTreeMap<Arc<str>, (Wall, Time)>,
@@ -152,7 +127,6 @@ pub(crate) struct Incidents {
     announced_sinks: BTreeMap<Arc<str>, UsableSinks>,
     /// The senders of the sinks must be chosen again.
     have_members_changed: bool,
-    /// The failures of the checker itself, such as a full disk.
     faults: Faults,
     long_pauses: LongPauses,
     probes: ProbeKinds,
@@ -160,8 +134,7 @@ pub(crate) struct Incidents {
 }
 
 impl Incidents {
-    /// Creates the component for the node `me`, with no incidents. `slice` is how many targets a
-    /// config revision changes per turn.
+    /// `slice` is how many targets a config revision changes per turn.
     pub(crate) fn new(
         me: Arc<str>,
         patterns: Patterns,
@@ -180,7 +153,6 @@ impl Incidents {
         }
     }
 
-    /// Marks a target for examination in the next turn, because its row has changed.
     pub(crate) fn queue_for_examination(&mut self, slot: Slot) {
         self.to_examine.push(slot);
     }
@@ -201,7 +173,6 @@ impl Incidents {
         }
     }
 
-    /// Forgets a target that has been removed.
     pub(crate) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
         self.holds.remove(slot, name, wall);
         self.gaps.close(slot);
@@ -215,12 +186,10 @@ impl Incidents {
         }
     }
 
-    /// Notes that the list of members has changed, so that the senders are chosen again.
     pub(crate) const fn members_changed(&mut self) {
         self.have_members_changed = true;
     }
 
-    /// Whether any sink is configured.
     pub(crate) const fn has_sinks(&self) -> bool {
         self.has_sinks
     }
@@ -287,14 +256,13 @@ fn is_target_id(id: &str) -> bool {
     alerts::node_of_fault(id).is_none() && !alerts::is_node(id)
 }
 
-/// Whether all nodes have *yielded* a target (passed it on because they cannot check it), or this
-/// node has a reason to yield it. The target may then have a gap.
+/// Whether the target may have a gap.
 fn is_yielded_by_all_or_here(cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
     cx.is_yielded_by_all(slot) || verdicts.yields().cause(slot).is_some()
 }
 
-/// Whether a target has changed its state recently. Its first verdict, which is transition number
-/// 1, does not count.
+/// Whether a target has changed its state recently. Its first verdict, transition 1, does not
+/// count.
 fn may_be_flapping(row: &Row, wall: Wall) -> bool {
     if row.transition() <= 1 {
         return false;
@@ -344,8 +312,6 @@ impl Incidents {
         }
     }
 
-    /// Passes an input to the alerts state machine. If it can change the senders, tells the cluster
-    /// which nodes those are.
     pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
         let wall = cx.wall();
         let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
@@ -365,11 +331,8 @@ impl Incidents {
         }
     }
 
-    /// Tells the alerts state machine about one batch of the targets that are queued in
-    /// `to_examine`, and lets it decide what to send. If work remains, schedules another turn
-    /// before it decides.
-    ///
-    /// `is_any_failing` returns whether any target is failing but has no verdict yet.
+    /// Examines one slice of the queued targets and, unless work remains, lets the alerts decide
+    /// what to send. `is_any_failing` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
@@ -401,13 +364,11 @@ impl Incidents {
         self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
     }
 
-    /// Whether [`Self::execute_outputs`] has work.
     pub(crate) fn has_outputs(&self) -> bool {
         self.alerts.has_outputs()
     }
 
-    /// Carries out what the alerts state machine has asked for: writes, messages and status
-    /// updates. Call it even during a backlog, or a node that exits would lose delivery records.
+    /// Call this even during a backlog, or a node that exits would lose delivery records.
     pub(crate) fn execute_outputs(&mut self, cx: &mut Context<'_>) {
         while let Some(output) = self.alerts.poll() {
             match output {
@@ -426,8 +387,7 @@ impl Incidents {
         }
     }
 
-    /// Puts alerts on hold where they must wait for a new failure, and releases them; see
-    /// `holds.rs`. `is_review` is set once a second, to advance all existing holds too.
+    /// `is_review` is set once a second, to advance all existing holds too.
     pub(crate) fn update_holds(
         &mut self,
         cx: &Context<'_>,
@@ -447,13 +407,11 @@ impl Incidents {
         }
     }
 
-    /// Whether the members have changed since the last call.
     pub(crate) fn take_member_change(&mut self) -> bool {
         std::mem::take(&mut self.have_members_changed)
     }
 
-    /// Tells the alerts state machine which members can send to which sinks, so that it can choose
-    /// the sender of each sink.
+    /// Tells the alerts which members can send to which sinks, so that they can choose the senders.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let eligible = self.eligible_senders(cx.cluster);
 
@@ -475,8 +433,7 @@ impl Incidents {
         self.handle(cx, alerts::Input::Members(candidates));
     }
 
-    /// The members that may send alerts: the live ones, except those that are `passed_over` because
-    /// of packet loss. Each comes with its *incarnation*, a counter that grows when it restarts.
+    /// The live members that are not `passed_over`, each with its incarnation.
     fn eligible_senders<'a>(&self, cluster: &'a Cluster) -> BTreeMap<&'a str, u64> {
         let is_live =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);

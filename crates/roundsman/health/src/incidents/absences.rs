@@ -1,13 +1,5 @@
 //! Remembers since when nodes and zones have been absent, and delays the alerts about them.
-//!
-//! A node that merely restarts must not cause an alert. An *absence*, the time in which a node or a
-//! whole zone is missing, therefore has a *grace period* of [`RESTART`]. It is *confirmed* if it
-//! has a description for the alert, which a mere suspicion has not. It is *notifiable* once it is
-//! confirmed and its grace period is over. Until then, its incident is *pending*: sinks get neither
-//! an alert nor a recovery.
-//!
-//! `nodes.rs` detects the absences and ends their incidents. The alerts state machine learns of an
-//! absence through a [`Subject`], whose id is [`node_id`] of the name.
+//! `nodes.rs` detects the absences and ends their incidents.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,18 +9,15 @@ use base::{Duration, Time, Wall};
 use crate::alerts::{Subject, node_id, zone_as_node};
 use crate::timing::{RESTART, STARTUP};
 
-/// Why a node or a zone is absent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Why {
     /// The description for the alert; `None` while the absence is not confirmed.
     pub(crate) text: Option<Arc<str>>,
-    /// The node's zone, if the whole zone is absent. The zone's alert then suppresses the node's
-    /// alert.
+    /// The node's zone, if all of it is absent. The zone's alert then suppresses the node's.
     pub(crate) lost_zone: Option<Arc<str>>,
 }
 
 impl Why {
-    /// The node may be dead, but that is not confirmed.
     pub(super) const SUSPECTED: Self = Self {
         text: None,
         lost_zone: None,
@@ -48,8 +37,7 @@ pub(super) fn name_in_id(id: &str) -> &str {
     &id[1..]
 }
 
-/// The id of the subject that stands for a whole zone. A zone is alerted on like a node with a
-/// special name.
+/// A zone is alerted on like a node with a special name.
 fn zone_subject_id(zone: &str) -> Arc<str> {
     node_id(&zone_as_node(zone))
 }
@@ -57,10 +45,8 @@ fn zone_subject_id(zone: &str) -> Arc<str> {
 #[derive(Debug)]
 struct Absence {
     since: Wall,
-    /// When the grace period ends and the absence may be notified.
     grace_ends_at: Time,
     why: Why,
-    /// The absence is confirmed, and its grace period has ended.
     is_notifiable: bool,
 }
 
@@ -74,10 +60,8 @@ impl Absence {
         }
     }
 
-    /// Whether the absence keeps its start and its grace period if its reason is now `why`.
-    ///
-    /// A reason that changes before the absence is notifiable restarts the grace period. For
-    /// example, the reason changes when a dead node returns but is late with its checks.
+    /// A reason that changes before the absence is notifiable restarts the grace period, as when a
+    /// dead node returns but is late with its checks.
     fn continues_as(&self, why: &Why) -> bool {
         self.why == *why || (self.is_notifiable && why.is_confirmed())
     }
@@ -87,8 +71,6 @@ impl Absence {
         self.is_notifiable != old.is_notifiable || self.why.lost_zone != old.why.lost_zone
     }
 
-    /// Describes the absence to the alerts state machine. Its incident is pending until the grace
-    /// period ends.
     fn subject(&self, name: &Arc<str>) -> Subject {
         let lost_zone = self.why.lost_zone.as_deref().map(zone_subject_id);
         let description = self.why.text.as_deref().unwrap_or("");
@@ -109,6 +91,10 @@ impl Absence {
 }
 
 /// The nodes and zones that are absent, by name.
+///
+/// An *absence* is a time in which a node is dead, late with its checks or isolated, or in which a
+/// zone that targets need has no live node. A mere restart must not cause an alert, so its incident
+/// is pending until the absence is *notifiable*: confirmed, and past a grace period of [`RESTART`].
 #[derive(Debug, Default)]
 pub(crate) struct Absences(BTreeMap<Arc<str>, Absence>);
 

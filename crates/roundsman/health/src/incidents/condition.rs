@@ -1,18 +1,8 @@
-//! Decides whether a target has an incident, as a pure function of what this node knows.
+//! Decides whether a target has an incident, as a pure function of its [`Facts`]. Start reading at
+//! [`decide_condition`].
 //!
-//! The stored status is not enough. For example, a node that returns from a partition may find a
-//! target marked as down since ten minutes ago. That outage may be over, so the node waits for one
-//! more check before it alerts.
-//!
-//! - An *outage* is in the target's status. A *gap* is a time in which no node can check the
-//!   target, and does not change the status. Either is an *incident*.
-//! - An incident is *pending* while the node lacks the evidence to begin or end it. *Sinks*, the
-//!   destinations of notifications, then get neither an alert nor a recovery.
-//! - A [`ResultWait`] is the state of the wait for that evidence. While a target has one, it is
-//!   examined again when it has a result or the wait ends.
-//! - The *uplink* is this node's own connection to the network.
-//!
-//! `targets/facts.rs` collects the [`Facts`]. Start reading at [`decide_condition`].
+//! The stored status is not enough. A node that returns from a partition may find a target marked
+//! as down since ten minutes ago. That outage may be over, so it waits for one more check.
 
 use base::{Duration, Time, Wall};
 use model::Reason;
@@ -72,7 +62,8 @@ pub(super) enum Gap {
     Ending,
 }
 
-/// What is remembered about a target while a result may change its incident.
+/// The state of a wait for the evidence that decides a target's incident. The target is examined
+/// again when it has a result or the wait ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct ResultWait {
     /// When the wait ends without a result.
@@ -84,7 +75,6 @@ pub(super) struct ResultWait {
 }
 
 impl ResultWait {
-    /// A wait for a result that lasts at most `until` this time.
     fn ending_at(until: Time) -> Self {
         Self {
             until: Some(until),
@@ -116,8 +106,9 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    /// Whether the incident lacks evidence, so that sinks get neither an alert nor a recovery.
-    /// `awaits_dependency` says that a dependency, which may be the cause, is being checked.
+    /// An incident is *pending* while it lacks evidence, so that sinks get neither an alert nor a
+    /// recovery. `awaits_dependency` says that a dependency, which may be the cause, is being
+    /// checked.
     pub(super) const fn is_pending(self, awaits_dependency: bool) -> bool {
         match self {
             Self::Clear | Self::StillDown(..) => false,
@@ -127,14 +118,16 @@ impl Condition {
     }
 }
 
-/// Returns a target's condition and its next wait. `wait` is the previous one.
 pub(super) fn decide_condition(
     facts: &Facts,
     wait: ResultWait,
     now: Time,
 ) -> (Condition, Option<ResultWait>) {
     if let Some(outage) = facts.outage {
-        during_outage(facts, outage, wait, now)
+        match wait_for_confirmation(facts, outage, wait, now) {
+            Some(next_wait) => (Condition::PendingOutage, Some(next_wait)),
+            None => (Condition::Outage, None),
+        }
     } else if let Gap::Lasting { since, returned_at } = facts.gap {
         during_gap(facts, since, returned_at, now)
     } else {
@@ -142,24 +135,8 @@ pub(super) fn decide_condition(
     }
 }
 
-/// Decides whether the outage in a target's status counts now, or must wait for another check.
-///
-/// Suppose that this node first learns at 10:00 that a shop has been down since 08:00. The shop may
-/// have recovered, so the outage is pending until a check confirms it or the wait ends.
-fn during_outage(
-    facts: &Facts,
-    outage: OutageFacts,
-    wait: ResultWait,
-    now: Time,
-) -> (Condition, Option<ResultWait>) {
-    match wait_for_confirmation(facts, outage, wait, now) {
-        Some(next_wait) => (Condition::PendingOutage, Some(next_wait)),
-        None => (Condition::Outage, None),
-    }
-}
-
-/// Begins or continues the wait for a check that confirms an old outage. Returns `None` if no wait
-/// is needed, or if it has run out.
+/// Begins or continues the wait for a check that confirms an old outage, which may be over. Returns
+/// `None` if no wait is needed, or if it has run out.
 fn wait_for_confirmation(
     facts: &Facts,
     outage: OutageFacts,
@@ -195,8 +172,7 @@ fn wait_for_confirmation(
     })
 }
 
-/// How long to wait for a check that confirms an outage. That is longer after a reconnection,
-/// because no check could pass while the uplink was lost.
+/// The wait is longer after a reconnection, because no check could pass while the uplink was lost.
 fn confirmation_wait(outage: OutageFacts, rise_time: Duration) -> Duration {
     if outage.is_reconnected {
         CONFIRM_MAX + rise_time
@@ -223,9 +199,6 @@ fn during_gap(
     }
 }
 
-/// The condition of a target that has neither an outage nor a lasting gap, and a [`ResultWait`] if
-/// it must be examined again at its next result.
-///
 /// If sinks were notified of an incident, `Clear` sends them a recovery. That needs proof that the
 /// incident is over, and a mere lack of bad news is not enough.
 fn without_outage_or_lasting_gap(
@@ -248,11 +221,9 @@ fn without_outage_or_lasting_gap(
     (condition, wait_that_closes_gap(facts))
 }
 
-/// Decides whether to send the recovery for an incident that has left the status unchanged. Also
-/// returns a [`ResultWait`] if the target must be examined again at its next result.
-///
-/// For example, a shop stays `up` while no node can check it. Only a new result or a pause ends
-/// that gap. If the link loses packets, one result may be luck, so more results must follow.
+/// Decides whether an incident that has left the status unchanged is over. A target stays `up`
+/// during a gap, which only a new result or a pause ends. If the link loses packets, one result may
+/// be luck, so more must follow.
 fn clear_once_results_are_steady(
     facts: &Facts,
     wait: ResultWait,

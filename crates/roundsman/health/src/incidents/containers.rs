@@ -6,9 +6,7 @@ use model::container::{CRASH_WINDOW, Report};
 
 use crate::alerts::Warning;
 
-/// A container's warnings after a check: about a recent crash, about its absence, or both. `report`
-/// is what the check has found out about the container, and `stored` has the target's warnings so
-/// far.
+/// A container's warnings after a check. `stored` has the target's warnings so far.
 pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -> Vec<Warning> {
     let Some(report) = report else {
         return Vec::new();
@@ -25,7 +23,6 @@ pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -
     crash.into_iter().chain(absence).collect()
 }
 
-/// Warns that a container has crashed, in this check's `report` or recently according to `stored`.
 /// Crashes in quick succession share one warning, and so cause one message.
 fn crash_warning(report: &Report, stored: &[Warning], now: Wall) -> Option<Warning> {
     let recent_warning = stored.iter().find(|warning| match warning {

@@ -14,10 +14,8 @@ use crate::alerts::{Act, Kind, Message};
 /// The `depends_on` of all targets, in both directions.
 #[derive(Debug, Default)]
 pub(super) struct Dependents {
-    /// The name and the dependencies of each target that has any.
     targets: BTreeMap<Slot, Dependent>,
-    /// Pairs of a dependency's name and the slot (the index on this node) of a target that depends
-    /// on it.
+    /// Pairs of a dependency's name and a target that depends on it.
     by_dependency: BTreeSet<(Arc<str>, Slot)>,
 }
 
@@ -28,7 +26,6 @@ struct Dependent {
 }
 
 impl Dependents {
-    /// Forgets the dependencies of the target in `slot`, and records those of its new `definition`.
     /// `definition` is `None` if the target was removed.
     pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         if let Some(old) = self.targets.remove(&slot) {
@@ -43,8 +40,7 @@ impl Dependents {
         let Some(alerting) = &definition.alerting else {
             return;
         };
-        // A target that is checked from each zone has one internal check per zone, whose name
-        // includes the zone. Count only the target itself.
+        // Count only the target itself, and not its per-zone checks.
         let (_, zone) = split_zone(&definition.name);
         if alerting.depends_on.is_empty() || zone.is_some() {
             return;
@@ -60,8 +56,8 @@ impl Dependents {
         self.targets.insert(slot, dependent);
     }
 
-    /// Counts the further targets that the outages in `message` may affect: all direct and indirect
-    /// dependents of the failing targets. Zero unless the message begins an incident.
+    /// Counts the direct and indirect dependents of the failing targets in `message`. Zero unless
+    /// the message begins an incident.
     pub(super) fn count(&self, message: &Message) -> usize {
         if message.act != Act::Begins || self.targets.is_empty() {
             return 0;
@@ -73,7 +69,6 @@ impl Dependents {
         let mut seen: BTreeSet<&Arc<str>> = failing.map(|item| &item.subject.name).collect();
         let failing_count = seen.len();
 
-        // Follow the dependencies backwards, and visit each target once.
         let mut to_visit = Vec::from_iter(seen.iter().copied());
         while let Some(name) = to_visit.pop() {
             let range = (Arc::clone(name), Slot(0))..=(Arc::clone(name), Slot(u32::MAX));

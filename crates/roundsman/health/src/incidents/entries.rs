@@ -1,11 +1,4 @@
 //! Writes the alerting entries of the store, and applies their changes.
-//!
-//! - A *delivery record* tells all nodes what a *sink* (a destination for notifications) may have
-//!   received about a *subject* (a target, node or zone).
-//! - A *gap* is a time in which no node can check a target. An *absence* is a time in which a node
-//!   or a whole zone is missing.
-//! - A *recheck* is the check of a target whose outage was only added to an earlier alert, and so
-//!   has not made a pager ring. If the recheck fails, the outage gets an alert of its own.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,9 +32,8 @@ fn peer_entries<'a>(cx: &'a Context<'_>, key: &[u8]) -> Vec<Held<'a>> {
 }
 
 impl Incidents {
-    /// Writes a record of the alerts state machine to the store, or deletes it if `value` is
-    /// `None`. `write_number` identifies the write when [`Self::write_confirmed`] later tells the
-    /// state machine that the record is safely stored.
+    /// Writes a record of the alerts, or deletes it if `value` is `None`. [`Self::write_confirmed`]
+    /// later reports `write_number` to them.
     pub(super) fn write_record(
         &mut self,
         cx: &mut Context<'_>,
@@ -51,7 +43,9 @@ impl Incidents {
     ) {
         let key_bytes = key.to_bytes();
         if matches!(key, Key::Delivery(..)) {
-            value = self.keep_unapplied_deliveries(cx, &key_bytes, value);
+            let peer_entries = peer_entries(cx, &key_bytes);
+            self.note_seen_peer_entries(cx, &key_bytes, &peer_entries);
+            value = self.with_unapplied_deliveries(&key_bytes, &peer_entries, value);
         }
 
         self.write_to_store(cx, write_number, key_bytes, value);
@@ -76,22 +70,6 @@ impl Incidents {
         let peer_entries = peer_entries(cx, &key);
         let value = self.with_unapplied_deliveries(&key, &peer_entries, write.value);
         self.write_to_store(cx, write.number, key, value);
-    }
-
-    /// Returns `value` plus the delivery records that peers have stored under `key` and that the
-    /// alerts state machine has not seen yet. This applies to a deletion (`None`) too.
-    ///
-    /// For example, a peer has just recorded that it sent "shop is down". If this node's write
-    /// erased that record, no node would send "shop is up".
-    fn keep_unapplied_deliveries(
-        &mut self,
-        cx: &Context<'_>,
-        key: &Vec<u8>,
-        value: Option<Vec<u8>>,
-    ) -> Option<Vec<u8>> {
-        let peer_entries = peer_entries(cx, key);
-        self.note_seen_peer_entries(cx, key, &peer_entries);
-        self.with_unapplied_deliveries(key, &peer_entries, value)
     }
 
     /// Remembers which of the peers' entries under `key` the alerts state machine has already seen.
@@ -120,13 +98,11 @@ impl Incidents {
         }
     }
 
-    /// Returns the `value` to write under `key`, merged with the peers' delivery records that the
-    /// alerts state machine has not seen.
+    /// Merges the peers' delivery records that the alerts have not seen into `value`, even a
+    /// deletion.
     ///
-    /// A write replaces all entries that the store has for the key, but the state machine sees a
-    /// peer's entry only once it is on this node's disk. If a record that it has not applied yet
-    /// were overwritten, no node would know that the sink has received that alert, and its recovery
-    /// would never be sent.
+    /// A write replaces all entries of the key, but the alerts see a peer's entry only once it is
+    /// on this node's disk. If that record were overwritten, its recovery would never be sent.
     fn with_unapplied_deliveries(
         &mut self,
         key: &[u8],
@@ -204,9 +180,6 @@ impl Incidents {
         self.apply_entry(cx, key, values);
     }
 
-    /// Applies a store entry to this component, and then passes it to the alerts state machine. If
-    /// the entry is a delivery record that schedules a recheck, also tells the holds.
-    ///
     /// `values` has the entry's concurrent values, and is empty if the entry has been deleted.
     fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
         match &key {
@@ -216,7 +189,10 @@ impl Incidents {
             Key::UsableSinks(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            Key::Delivery(_, subject) => self.apply_delivery_records(cx, subject, &values),
+            Key::Delivery(_, subject) if values.is_empty() => {
+                self.delivery_records_deleted(cx, subject)
+            }
+            Key::Delivery(_, subject) => self.delivery_record_stored(cx, subject),
             Key::Heartbeat(_)
             | Key::Run(..)
             | Key::Container(_)
@@ -232,8 +208,7 @@ impl Incidents {
         };
         self.handle(cx, alerts::Input::Stored(key, values));
 
-        // The state machine has now decoded the record. If the record schedules a recheck, the
-        // holds must request that check.
+        // The record is decoded only now. If it schedules a recheck, the holds must request that.
         if let Some(subject) = subject_of_record
             && self.has_recheck(&subject)
         {
@@ -241,23 +216,8 @@ impl Incidents {
         }
     }
 
-    /// Whether any delivery record schedules a recheck of the target `name`.
     fn has_recheck(&self, name: &str) -> bool {
         self.alerts.next_recheck(name, None).is_some()
-    }
-
-    /// Handles a change to the records of what sinks were sent about `subject`.
-    fn apply_delivery_records(
-        &mut self,
-        cx: &mut Context<'_>,
-        subject: &Arc<str>,
-        values: &[Vec<u8>],
-    ) {
-        if values.is_empty() {
-            self.delivery_records_deleted(cx, subject);
-        } else {
-            self.delivery_record_stored(cx, subject);
-        }
     }
 
     /// Reports that a sink was notified about `subject`. This node may have to send the next
@@ -285,7 +245,6 @@ impl Incidents {
         }
     }
 
-    /// Applies the stored warnings of a target, and reports them to the rest of the node.
     fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, values: &[Vec<u8>]) {
         let merged = Warning::merge(values);
         match &merged {
@@ -301,7 +260,6 @@ impl Incidents {
             .push_back(Effect::Warned(Arc::clone(target), warnings));
     }
 
-    /// Applies a node's announcement of the sinks that it can send to.
     fn apply_sinks(&mut self, node: &Arc<str>, values: &[Vec<u8>]) {
         let announced = values
             .last()
@@ -313,9 +271,8 @@ impl Incidents {
         self.members_changed();
     }
 
-    /// Reads the entry in which `node` stores when its gaps and absences began. At boot, this node
-    /// restores those times from its own entry. After that, it reads its peers' entries, but only
-    /// to learn when its own zone was lost.
+    /// At boot, restores the starts of gaps and absences from this node's own entry. After that,
+    /// reads the peers' entries, but only to learn when this node's zone was lost.
     fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, values: &[Vec<u8>]) {
         let value = values.last().map_or(&[][..], Vec::as_slice);
         let is_own = *node == cx.members().name;

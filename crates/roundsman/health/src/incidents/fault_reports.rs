@@ -1,14 +1,5 @@
-//! Turns faults of the checker itself, such as a full disk, into warnings. They would otherwise
-//! appear only in its log.
-//!
-//! 1. The *agent*, which is the part of this process that does the I/O, *reports* whether each
-//!    [`Fault`] is present.
-//! 2. Once a fault has lasted for [`FAULT_GRACE`], the node *publishes* it in its *entry*, which is
-//!    its own value in the replicated store.
-//! 3. Every node turns each published fault into a [`Subject`] with a warning. A subject is what
-//!    alerts are about. Whichever node sends to a sink can thus send the warning.
-//!
-//! A warning ends only when the agent reports that the fault is over, or when the node is removed.
+//! Turns the faults that the agent reports into warnings. They would otherwise appear only in the
+//! log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -58,6 +49,11 @@ struct Report {
 }
 
 /// This node's reports, and the published faults of all nodes.
+///
+/// A *fault* is a failure of the checker itself, such as a full disk. Once it has lasted for
+/// [`FAULT_GRACE`], the node publishes it in its entry in the store, so that whichever node
+/// notifies a sink can warn of it. The warning ends only when the agent reports that the fault is
+/// over, or when the node is removed.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     reports: BTreeMap<Fault, Report>,
@@ -67,8 +63,7 @@ pub(crate) struct Faults {
 }
 
 impl Faults {
-    /// Records the agent's report about a fault: its description, or `None` if the fault is absent.
-    /// Also tracks since when the fault has lasted, and when it last appeared or disappeared.
+    /// `text` describes the fault, and is `None` if it is absent.
     pub(crate) fn report(&mut self, now: Time, fault: Fault, text: Option<&str>) {
         let report = self.reports.entry(fault).or_insert(Report {
             text: None,
@@ -107,7 +102,7 @@ impl Faults {
 
         for (fault, report) in &self.reports {
             let Some(text) = &report.text else {
-                // The fault is absent. Withdraw it once it has stayed away for long enough.
+                // Withdraw the fault once it has stayed away for long enough.
                 if report.is_over(now) {
                     entry.remove(fault);
                 }
@@ -115,7 +110,6 @@ impl Faults {
             };
 
             if let Some((_began, published_text)) = entry.get_mut(fault) {
-                // The fault is already published, but its description may have changed.
                 *published_text = Arc::clone(text);
                 continue;
             }
@@ -130,8 +124,7 @@ impl Faults {
         (entry != published).then(|| encode(&entry))
     }
 
-    /// Whether another node has already published the same fault, and one warning suffices for the
-    /// cluster.
+    /// Whether a peer has published the same fault, and one warning suffices for the cluster.
     fn is_published_by_peer(&self, fault: Fault, text: &Arc<str>) -> bool {
         let mut published = self.entries.values().filter_map(|entry| entry.get(&fault));
         match fault {
@@ -141,18 +134,14 @@ impl Faults {
         }
     }
 
-    /// The nodes that have published `fault`.
     pub(crate) fn publishers(&self, fault: Fault) -> impl Iterator<Item = &Arc<str>> {
         let entries = self.entries.iter();
         entries.filter_map(move |(node, entry)| entry.contains_key(&fault).then_some(node))
     }
 
-    /// Applies the faults that `node` has published, such as a full disk, so that their warnings
-    /// begin or end. `values` holds the node's entry in the store: several versions after
-    /// concurrent writes, and none if the node was removed.
-    ///
-    /// Returns the id of each changed fault, and the new subject that its alerts are about. The
-    /// subject is `None` if the node was removed.
+    /// Applies the concurrent `values` of a node's entry, of which a removed node has none. Returns
+    /// the id and the new subject of each changed fault. The subject is `None` if the node was
+    /// removed.
     pub(crate) fn apply_stored(
         &mut self,
         node: &Arc<str>,
@@ -195,14 +184,12 @@ impl Faults {
             .collect()
     }
 
-    /// Whether a node has an entry in the store.
     pub(crate) fn has_entry(&self, node: &str) -> bool {
         self.entries.contains_key(node)
     }
 
-    /// Notes since when each node with published faults has been an *orphan*: not a member of the
-    /// cluster, for example after a rename. Returns the nodes that have been orphans for
-    /// [`ORPHAN_GRACE`], whose faults should be deleted.
+    /// Returns the nodes with an entry that have not been members for [`ORPHAN_GRACE`], as after a
+    /// rename.
     pub(crate) fn track_orphans(
         &mut self,
         now: Time,
@@ -228,7 +215,6 @@ impl Report {
     }
 }
 
-/// The subject for a node that is up, and whose only incident is the warning about `fault`.
 fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subject {
     Subject {
         state: State::Up,
@@ -239,8 +225,7 @@ fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str
     }
 }
 
-/// The subject for a node whose fault is over. It is up and has no incident, which ends the
-/// warning.
+/// The subject has no incident, which ends the warning.
 fn subject_without_fault(node: &Arc<str>, wall: Wall) -> Subject {
     Subject {
         rises_in: RECOVERY_NOTICED_WITHIN,
@@ -248,7 +233,6 @@ fn subject_without_fault(node: &Arc<str>, wall: Wall) -> Subject {
     }
 }
 
-/// The time that is `duration` before `wall`.
 fn earlier_by(wall: Wall, duration: Duration) -> Wall {
     let millis = i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     Wall(wall.0.saturating_sub(millis))
@@ -266,7 +250,6 @@ fn encode(entry: &Entry) -> Vec<u8> {
     w.finish()
 }
 
-/// Decodes and merges the concurrent `values` of one entry.
 fn decode_entry(values: &[Vec<u8>]) -> Entry {
     let mut entry = Entry::new();
     for value in values {
@@ -276,8 +259,7 @@ fn decode_entry(values: &[Vec<u8>]) -> Entry {
     entry
 }
 
-/// Decodes a stored value and adds its faults to `entry`. Among concurrent values, the earliest
-/// start wins.
+/// Among concurrent values, the earliest start wins.
 fn decode_into(entry: &mut Entry, value: &[u8]) -> Result<(), DecodeError> {
     let mut r = Reader::new(value);
     while let Some((tag, mut field)) = r.field()? {

@@ -1,9 +1,4 @@
-//! Stores and applies the warnings about the checker itself.
-//!
-//! A *fault* is a failure of a node, such as a full disk (`alerts/faults.rs`). Each node writes its
-//! own faults to the store, so that whichever node notifies a sink can report them. A *long pause*
-//! is a target that has been paused for so long that it may have been forgotten
-//! (`alerts/long_pauses.rs`).
+//! Stores and applies the warnings about the checker itself: faults and long pauses.
 
 use std::sync::Arc;
 
@@ -19,7 +14,6 @@ impl Incidents {
         self.faults.report(cx.now, fault, text);
     }
 
-    /// How far the warning about `fault` has got, as seen by the node `me`.
     pub(crate) fn fault_delivery(&self, me: &str, fault: Fault) -> FaultDelivery {
         let is_delivered = |node: &str| {
             !self
@@ -35,7 +29,6 @@ impl Incidents {
         }
     }
 
-    /// Updates both kinds of warning about the checker itself: long pauses, and this node's faults.
     /// Called once a second.
     pub(crate) fn update_own_warnings(
         &mut self,
@@ -69,8 +62,7 @@ impl Incidents {
         }
     }
 
-    /// Stores this node's faults if they have changed, and deletes the faults and gaps of former
-    /// members.
+    /// Stores this node's changed faults, and deletes the faults and gaps of former members.
     fn write_faults(&mut self, cx: &mut Context<'_>) {
         let former_members = self.former_members_to_clean_up(cx);
 
@@ -99,14 +91,12 @@ impl Incidents {
         }
     }
 
-    /// Ends the warnings of a node that is no longer a member.
     pub(crate) fn delete_faults_of(&mut self, cx: &mut Context<'_>, name: &str) {
         if self.faults.has_entry(name) {
             self.write_entry(cx, Key::Faults(name.into()), None);
         }
     }
 
-    /// Deletes the stored gap start times of a node that is no longer a member.
     pub(crate) fn delete_gaps_of(&mut self, cx: &mut Context<'_>, name: &str) {
         let gaps = Key::Gaps(name.into());
         if cx.cluster.store.get(&gaps.to_bytes()).is_some() {

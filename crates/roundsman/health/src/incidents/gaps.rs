@@ -1,22 +1,11 @@
-//! Tracks *gaps*, the times in which no node can check a target, and decides when they are alerted
-//! on.
+//! Tracks the gaps of targets (see [`Cause`]), and decides when they become incidents.
 //!
-//! A gap is *young* at first. It becomes an *incident*, which can be alerted on, once it has lasted
-//! as long as marking a failing target as down would take, plus a grace period. For example, with
-//! an interval of 10 s, a timeout of 2 s and `fall` = 3 (the failed checks that make a target
-//! down), that is after 20 s + 2 s + [`GAP_GRACE`]. Young gaps with the same reason can *join* it:
-//! they become incidents early, so that one notification covers them all.
+//! Every node derives the gaps from its own state. They do not change a status, because a
+//! disconnected node must not overwrite that of a target that others can check.
 //!
-//! Every node derives the gaps from its own state. Gaps do not change a target's status, because a
-//! disconnected node must not overwrite the status of a target that others can check.
-//!
-//! So that a restart does not postpone the incidents, each node has a store entry with one
-//! [`Summary`] per reason. The next process *inherits* those, and its new gaps continue them. The
-//! entry also has other times that are stored in the same form, such as the start of a node's
-//! absence.
-//!
-//! A *slot* is a target's index on this node, and a *job* is a target that sends heartbeats instead
-//! of being probed. `now` is the monotonic clock, and `wall` the wall clock.
+//! So that a restart does not postpone the incidents, each node stores one [`Summary`] per reason,
+//! which the next process continues. That entry also has other times, such as the starts of
+//! absences.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,12 +42,10 @@ pub(crate) fn disk_only_member_key(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }
 
-/// The open gap of one target.
 #[derive(Debug)]
 struct Gap {
     since: Wall,
-    /// From this time on, the gap becomes an incident as soon as another gap with the same reason
-    /// does.
+    /// From then on, the gap *joins* any due gap with its reason, so that one alert covers both.
     joins_at: Time,
     /// The reason for which the gap opened. It stays the same if the cause changes.
     first_reason: AlertReason,
@@ -68,8 +55,7 @@ struct Gap {
 }
 
 impl Gap {
-    /// Updates `zone_returned_at`. If the gap opened because the zones that may check the target
-    /// had no live node, and it now has another `cause`, a node has returned to those zones.
+    /// If the gap opened for want of a live node and now has another `cause`, a node has returned.
     fn note_zone_return(&mut self, now: Time, cause: &Cause) {
         let has_returned =
             self.first_reason == AlertReason::NO_LIVE_NODE && !cause.is_no_live_node();
@@ -77,16 +63,15 @@ impl Gap {
     }
 }
 
+/// A gap is *young* until it has lasted as long as marking a failing target as down would take,
+/// plus a grace period. With an interval of 10 s, a timeout of 2 s and `fall: 3`, that is 20 s + 2
+/// s + [`GAP_GRACE`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The gap becomes an incident when it is `due`.
-    Young {
-        due: Time,
-    },
+    Young { due: Time },
     Incident,
 }
 
-/// How a new gap starts.
 #[derive(Clone, Copy, Debug)]
 struct GapStart {
     since: Wall,
@@ -118,8 +103,6 @@ impl Summary {
         }
     }
 
-    /// Adds a gap, so that it can continue after a restart. `found_within` is how long a restarted
-    /// node needs to detect the gap again.
     fn add_gap(&mut self, start: GapStart, found_within: Duration) {
         self.count += 1;
         self.since = self.since.max(start.since);
@@ -151,8 +134,6 @@ struct Waits {
 }
 
 impl Waits {
-    /// Chooses how long a target may go unchecked because of `cause` before that gap becomes an
-    /// incident. Late jobs, domains and a lost network path each change the usual waits.
     fn of(definition: &Definition, cause: &Cause) -> Self {
         let usual = Self::usual(definition);
 
@@ -187,8 +168,6 @@ impl Waits {
         }
     }
 
-    /// The waits for most gaps: as long as marking the target as down would take, plus a grace
-    /// period.
     fn usual(definition: &Definition) -> Self {
         let grace = GAP_GRACE + definition.timeout;
         Self {
@@ -227,7 +206,6 @@ fn fall_time(definition: &Definition) -> Duration {
     definition.interval * (u32::from(definition.rule.fall) - 1)
 }
 
-/// The open gaps.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
@@ -242,10 +220,8 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// Records that a target cannot be checked because of `cause`. Returns the gap's start once it
-    /// has lasted long enough to be an incident, and `None` until then.
-    ///
-    /// `earliest_start` is when the target is last known to have had a result.
+    /// Returns the gap's start once it is an incident, and `None` until then. `earliest_start` is
+    /// when the target is last known to have had a result.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,
@@ -260,8 +236,7 @@ impl Gaps {
             let reason = cause.class();
             let start = self.start_of_new_gap(&reason, wall, earliest_start, waits);
 
-            // Add the gap to the stored summary, so that a restarted node can continue the gap.
-            // That node finds the gap again within one interval, plus a margin.
+            // A restarted node finds the gap again within one interval, plus a margin.
             let found_within = definition.interval + waits.grace;
             let summary = self.summaries.entry(reason.clone()).or_default();
             summary.add_gap(start, found_within);
@@ -278,8 +253,6 @@ impl Gaps {
         (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Records that a target has gone unchecked from `since` on. The new gap is *young*: it becomes
-    /// an incident when its timer is due, or earlier by joining a due gap with the same `reason`.
     fn open_young_gap(
         &mut self,
         now: Time,
@@ -313,10 +286,7 @@ impl Gaps {
         }
     }
 
-    /// Decides when a new gap starts. That is normally now, at `wall`.
-    ///
-    /// But suppose that a shop's gap began at 10:00 and is an incident. If this node restarts at
-    /// 10:05 and finds a gap for the same reason, that gap still starts at 10:00.
+    /// A new gap starts now, unless it continues one from before this node's restart.
     fn start_of_new_gap(
         &self,
         reason: &AlertReason,
@@ -365,8 +335,7 @@ impl Gaps {
         gaps
     }
 
-    /// Restores the summaries of the gaps from the bytes that [`Self::take_change`] returned before
-    /// the restart. Reads as many complete ones as there are.
+    /// Restores the summaries that [`Self::take_change`] has encoded, as far as they are complete.
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
 
@@ -402,7 +371,7 @@ impl Gaps {
         Some(encoded)
     }
 
-    /// Encodes the summaries of the open and inherited gaps, and the `other_times`, sorted by key.
+    /// The entries are sorted by key.
     fn encode(&self, other_times: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
         let other_times: Vec<_> = other_times
             .into_iter()
@@ -442,8 +411,8 @@ impl Gaps {
         (gap.stage == Stage::Incident).then_some(gap.since)
     }
 
-    /// Closes a target's gap, if it has one. Closing the last gap with some reason also drops the
-    /// summaries of that reason, so that a later gap does not take over an old start time.
+    /// The last gap with a reason takes its summaries along, so that a later gap does not take over
+    /// an old start time.
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
@@ -463,8 +432,7 @@ impl Gaps {
         }
     }
 
-    /// Turns the gaps that have lasted long enough into incidents, and returns their targets.
-    /// Younger gaps with the same reason may *join* a due gap, so that one alert covers them all.
+    /// Turns the due gaps and those that join them into incidents, and returns their targets.
     pub(crate) fn promote_due(&mut self, now: Time) -> Vec<Slot> {
         let due_timers = self.timers.iter().take_while(|(due_at, _)| *due_at <= now);
         let due_reasons: BTreeSet<_> = due_timers
@@ -474,7 +442,6 @@ impl Gaps {
             return Vec::new();
         }
 
-        // Remove the timers of the due gaps and of the joining gaps.
         let is_due_or_joins = |(due_at, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
             let joins_due_gap = gap.joins_at <= now && due_reasons.contains(&gap.first_reason);
@@ -502,7 +469,6 @@ impl Gaps {
     }
 }
 
-/// Reads one summary of gaps and its key, as [`Gaps::encode`] has written them.
 fn decode_summary(reader: &mut Reader<'_>) -> Result<(Arc<str>, Summary), DecodeError> {
     let key = reader.text()?.into();
     let since = Wall(reader.signed()?);

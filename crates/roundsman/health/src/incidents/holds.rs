@@ -1,33 +1,7 @@
-//! Keeps an alert back until the target fails again, after the reason for keeping quiet has ended.
-//!
-//! For example, a server is down during its maintenance window, and is back just before the window
-//! ends. Its status still says `down`, but that failure says nothing about the time after the
-//! window. So its alert is put on *hold*, and the target is checked at once. A new failure
-//! releases the alert. The wait for it is limited, in case no check has a result.
-//!
-//! An *end*, or [`HoldTrigger`], is any event that causes such a hold:
-//!
-//! - A *suppression* has ended: a maintenance window, a silence or an acknowledgement.
-//! - A dependency has recovered, whose outage had suppressed the target's alert.
-//! - A *recheck* is due. The target's outage was only added to an earlier alert, so that a pager
-//!   did not ring again (it *shared the ring*). Now it gets an alert of its own if it still fails.
+//! Finds the targets whose alerts must wait for a new failure. Start reading at [`Holds::advance`].
 //!
 //! Every node finds the same ends, and puts the affected targets on hold (`holds/ends.rs`, and
-//! `holds/jobs.rs` for jobs). `holds/release.rs` then obtains the result. Start reading at
-//! [`Holds::advance`].
-//!
-//! Other terms:
-//!
-//! - A *job* is a target that sends a heartbeat for each *run* instead of being probed. It cannot
-//!   be checked early, so its hold waits for its next run.
-//! - A *gap* is a time in which no node can check a target.
-//! - A *candidate* is a target that an end can affect: a job, or a target with an outage or a gap.
-//! - A hold that follows a maintenance window is excluded from downtime. For that, holds are kept
-//!   even without sinks.
-//! - A target that is checked from each zone has one *per-zone check* for each, with its own row.
-//! - A *subject* describes a target to the alerts state machine. For a *pending* incident in it,
-//!   sinks get neither an alert nor a recovery.
-//! - `resumed`, in a status or a subject, is the time of the latest end that has been acted on.
+//! `holds/jobs.rs` for jobs). `holds/release.rs` then obtains the result.
 
 mod ends;
 mod jobs;
@@ -56,14 +30,11 @@ const TARGET_COST: usize = 16;
 /// How long a recovery is remembered, for dependents whose own outages this node learns of later.
 const RECOVERY_KEPT_FOR: Duration = PROPAGATION_MAX;
 
-/// An action that [`Holds`] requests from the rest of the node.
 #[derive(Debug)]
 pub(crate) enum Effect {
     /// The target's hold has begun or ended.
     Changed(Slot),
-    /// Check the target ahead of its schedule.
     CheckSoon(Slot),
-    /// Set `resumed` in the target's status.
     SetResumed(Slot, Option<Wall>),
     /// Make a job `unknown` until its first run after the maintenance window that ended at this time.
     DiscountJobFailure(Slot, Wall),
@@ -80,12 +51,9 @@ pub(crate) struct Sources<'a> {
 #[derive(Debug, Default)]
 struct Candidate {
     dependencies: Box<[Arc<str>]>,
-    /// When the outage began.
     outage_began: Option<Wall>,
-    /// When the gap began.
     gap_began: Option<Wall>,
-    /// Triggers are numbered as this node learns of them. Those up to this [`HoldTrigger::number`]
-    /// have been applied to the target.
+    /// The triggers up to this [`HoldTrigger::number`] have been applied to the target.
     applied_up_to: u64,
     /// A window has excluded the job's run from downtime, but the job is still suppressed by
     /// another one.
@@ -98,12 +66,10 @@ struct Candidate {
 }
 
 impl Candidate {
-    /// When the outage or else the gap began.
     fn incident_began(&self) -> Option<Wall> {
         self.outage_began.or(self.gap_began)
     }
 
-    /// Whether `end` is later than `since`, and has not been applied to the target yet.
     fn is_new_end(&self, end: &HoldTrigger, since: Wall) -> bool {
         let is_applied = end.number <= self.applied_up_to;
         !is_applied && end.at > since
@@ -122,15 +88,20 @@ impl Recovery {
     /// Whether the incident that has ended was suppressing the alert of `dependent`. A dependency's
     /// outage suppresses any outage or gap, but a dependency's gap suppresses only a gap.
     const fn was_suppressing(&self, dependent: &Candidate) -> bool {
-        if self.is_from_gap {
-            dependent.gap_began.is_some()
-        } else {
-            true
-        }
+        !self.is_from_gap || dependent.gap_began.is_some()
     }
 }
 
 /// The targets on hold, and the state that is needed to find them.
+///
+/// A *hold* keeps an alert back until the target fails again, after the reason for keeping quiet
+/// has ended ([`HoldTrigger`]). For example, a server may be back just before its maintenance
+/// window ends, while its status still says `down`. So it is checked at once, and a new failure
+/// releases the alert. The wait is limited, in case no check has a result. A job cannot be checked
+/// early, so its hold waits for its next run.
+///
+/// A hold after a maintenance window is excluded from downtime, so holds are kept even without
+/// sinks.
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
     suppressions: Suppressions,
@@ -139,14 +110,13 @@ pub(crate) struct Holds {
     dependents: BTreeSet<(Arc<str>, Slot)>,
     /// By name: the latest recovery of a target or of one of its dependencies.
     recoveries: BTreeMap<Arc<str>, Recovery>,
-    /// The start of each gap, as [`Self::track_gap_and_apply_holds`] has seen it.
+    /// The start of each gap, as [`Self::track_gap`] has seen it.
     gap_starts: BTreeMap<Slot, Wall>,
     holds: BTreeMap<Slot, Hold>,
     /// When to examine each target whose recheck lies ahead.
     rechecks: BTreeSet<(Time, Slot)>,
     /// The names of the targets whose delivery records have just scheduled a recheck.
     with_new_recheck: Vec<Arc<str>>,
-    /// The targets to examine.
     queue: BTreeSet<Slot>,
     /// The work of this turn, in the unit of [`TARGET_COST`].
     work_done: usize,
@@ -185,23 +155,8 @@ impl Holds {
         self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
-    /// Records whether the target has a gap, and returns `subject` with the target's holds applied.
-    pub(super) fn track_gap_and_apply_holds(
-        &mut self,
-        cx: &Context<'_>,
-        verdicts: &Verdicts,
-        slot: Slot,
-        subject: Subject,
-    ) -> Subject {
-        self.track_gap(slot, &subject);
-        self.apply_holds(cx, verdicts, slot, subject)
-    }
-
     /// Marks the incidents of `subject` as pending if their alerts must wait for a new failure.
-    ///
-    /// If a shop's maintenance ends at 10:00, a failure at 09:59 must not cause an alert. The
-    /// outage is pending while it waits for a check after 10:00.
-    fn apply_holds(
+    pub(super) fn apply_holds(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -236,7 +191,7 @@ impl Holds {
     }
 
     /// Records the start of the subject's gap, and queues the target if its gap has begun or ended.
-    fn track_gap(&mut self, slot: Slot, subject: &Subject) {
+    pub(super) fn track_gap(&mut self, slot: Slot, subject: &Subject) {
         let has_changed = match subject.incident(Kind::Outage) {
             Some(gap) if subject.is_unchecked => self.gap_starts.insert(slot, gap.began).is_none(),
             _ => self.gap_starts.remove(&slot).is_some(),
@@ -304,7 +259,6 @@ impl Holds {
         }
     }
 
-    /// Queues each target for which a recheck has just been scheduled, and its per-zone checks.
     fn queue_new_rechecks(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         for name in std::mem::take(&mut self.with_new_recheck) {
             if let Some(target) = cx.known(&name) {
@@ -321,19 +275,15 @@ impl Holds {
         self.recoveries
             .retain(|_, recovery| wall < after(recovery.end.at, RECOVERY_KEPT_FOR));
 
-        self.queue_due_rechecks(cx.now);
-        for slot in self.holds_to_advance(cx) {
-            self.advance_hold(cx, sources, slot);
-        }
-    }
-
-    /// Moves the targets whose rechecks are due to the queue.
-    fn queue_due_rechecks(&mut self, now: Time) {
         while let Some(&(due_at, slot)) = self.rechecks.first()
-            && due_at <= now
+            && due_at <= cx.now
         {
             self.rechecks.pop_first();
             self.queue.insert(slot);
+        }
+
+        for slot in self.holds_to_advance(cx) {
+            self.advance_hold(cx, sources, slot);
         }
     }
 
@@ -343,7 +293,7 @@ impl Holds {
         let mut slots = Vec::new();
         for (&slot, hold) in &self.holds {
             let is_dead_job =
-                hold.waits_for_job_run() && hold.is_released() && cx.row(slot).is_outage();
+                hold.waits_for_job_run() && !hold.blocks_alert && cx.row(slot).is_outage();
             if !is_dead_job {
                 slots.push(slot);
             }
@@ -369,9 +319,7 @@ impl Holds {
         candidate
     }
 
-    /// Begins, advances or ends one target's hold, which delays its alert until it fails again.
-    ///
-    /// Only a *candidate* can have a hold: a job, or a target with an outage or a gap.
+    /// Begins, advances or ends one target's hold.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -444,9 +392,8 @@ fn mark_partial_warning_pending(subject: &mut Subject) {
     }
 }
 
-/// A target's row with its stored status, or `None` if the target has been removed. The usual row
-/// does not always have that status: it is overridden as `unknown` while the target's zones have no
-/// live node.
+/// `None` if the target has been removed. Unlike the usual row, this is never overridden as
+/// `unknown`.
 fn row_with_stored_status<'a>(cx: &Context<'a>, slot: Slot) -> Option<&'a Row> {
     cx.real_row_if_overridden(slot)
         .or_else(|| cx.targets.rows().get(slot))

@@ -1,15 +1,6 @@
-//! Reports to the journal which gaps and absences this node observes, and which it knows to be
-//! over.
-//!
-//! The *journal* is the history of incidents. It can follow outages in the stored statuses, but two
-//! kinds of incident have no status: a *gap*, in which no node can check a target, and an
-//! *absence*, in which a node or a zone is missing. For those, the journal asks
-//! [`Incidents::observed`] and [`Incidents::end_of`].
-//!
-//! - A *topic* is the journal's key for an incident: its kind, and the name of the target, node or
-//!   zone.
-//! - A *subject* describes a target and its incidents to the alerts state machine.
-//! - A node is *cut off* if it has no contact with a majority of the nodes.
+//! Tells the journal which gaps and absences this node observes ([`Incidents::observed`]), and
+//! which it knows to be over ([`Incidents::end_of`]). Unlike outages, those have no status to
+//! follow.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +37,6 @@ pub(super) struct JournalGaps {
 #[derive(Debug)]
 struct FoundGap {
     observed: Observed,
-    /// Whether this node's own connection causes the gap.
     is_caused_by_own_connection: bool,
 }
 
@@ -75,13 +65,6 @@ impl JournalGaps {
         self.without_result_since
             .get(&slot)
             .map_or(opened, |start| opened.min(*start))
-    }
-
-    /// Updates `last_cut_off_at` if this node is cut off now.
-    fn note_if_cut_off(&mut self, cx: &Context<'_>) {
-        if is_cut_off(cx) {
-            self.last_cut_off_at = Some(cx.now);
-        }
     }
 
     /// A gap as the journal should record it, or `None` if it is too early to tell.
@@ -122,15 +105,13 @@ impl Incidents {
             && (self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some())
     }
 
-    /// Drops all that is remembered about a target's gap.
     pub(super) fn forget_gap(&mut self, slot: Slot) {
         self.gaps.close(slot);
         self.result_waits.remove(&slot);
         self.journal_gaps.remove(slot);
     }
 
-    /// Updates the journal's view of a target's gap, after the target has been examined.
-    /// Only gaps that can be alerted on are kept, and at most [`GAPS_MAX`] of them.
+    /// Call this after examining a target. Keeps only gaps that can be alerted on.
     pub(super) fn update_journal_gap(&mut self, slot: Slot, subject: Option<&Subject>) {
         self.journal_gaps.by_slot.remove(&slot);
         if !self.gaps.is_open(slot) {
@@ -147,7 +128,6 @@ impl Incidents {
         }
     }
 
-    /// Describes the gap in `subject`, and notes whether this node's own connection causes it.
     fn describe_gap_for_journal(&self, slot: Slot, subject: &Subject) -> FoundGap {
         let observed = Observed {
             topic: Topic::new(IncidentKind::Gap, &subject.name),
@@ -161,8 +141,7 @@ impl Incidents {
         }
     }
 
-    /// When a target's current gap began, counted from when the target first had no result. That
-    /// may be before the gap opened.
+    /// When the target first had no result, which may be before its gap opened.
     fn gap_start_for_journal(&self, slot: Slot, subject: &Subject) -> Wall {
         let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
         // `subject.since` is still the start of an earlier gap while the recovery from that one is
@@ -171,13 +150,12 @@ impl Incidents {
             .backdated_start(slot, opened.max(subject.since))
     }
 
-    /// Returns what the journal should record now: absent nodes, and targets without results
-    /// (gaps). Call it once a second, because it also tracks when this node was last cut off.
-    ///
-    /// Gaps that exist only because this node is or has just been cut off are left out, since its
-    /// peers probably check those targets.
+    /// The absences and gaps that the journal should record now. Call it once a second, because it
+    /// also tracks when this node was last cut off.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
-        self.journal_gaps.note_if_cut_off(cx);
+        if is_cut_off(cx) {
+            self.journal_gaps.last_cut_off_at = Some(cx.now);
+        }
 
         let absences = self
             .absences
@@ -233,8 +211,6 @@ impl Incidents {
         }
     }
 
-    /// When and how the gap of the target `name` has ended. Returns `None` if it lasts, or if this
-    /// node has no evidence yet.
     fn end_of_gap(
         &self,
         cx: &Context<'_>,

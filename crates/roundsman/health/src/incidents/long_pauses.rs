@@ -1,7 +1,4 @@
 //! Warns of pauses without an expiry that are a week old, and so may have been forgotten.
-//!
-//! An operator *pauses* targets to stop their checks. A [`Row`] is one target on this node, and its
-//! [`Subject`] is the state from which its alerts are derived.
 
 use std::sync::Arc;
 
@@ -32,8 +29,7 @@ fn is_too_long(pause: &Pause, wall: Wall) -> bool {
     pause.until.is_none() && after(pause.since, PAUSE_TOO_LONG) <= wall
 }
 
-/// Adds a warning to `subject` if its target has been paused for too long. The warning is about the
-/// oldest such pause, and the subject's detail then says who paused the target, and why.
+/// Warns of the target's oldest long pause, if any. The detail says who paused it, and why.
 pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, wall: Wall) {
     let oldest = pauses
         .of(row)

@@ -1,20 +1,7 @@
 //! Finds the nodes and zones that are absent, and tells peers which sinks this node can notify.
 //!
-//! When a node dies, the others raise an alert about it, and end that alert when it returns or is
-//! removed from the cluster. This file decides who is absent and why, and `absences.rs` times the
-//! grace period before the alert. The alerts state machine learns of both through a *subject*: the
-//! description of a node with its incident, if it has one. A zone is treated as a node with a
-//! special name ([`alerts::zone_as_node`]).
-//!
-//! - A node is *absent* if it is dead, late or isolated. A zone is absent, or *lost*, if targets
-//!   need it but it has no live node.
-//! - A *watermark* is a node's report that it has checked all its targets since some time. The node
-//!   is *late* if that report is overdue.
-//! - A node is *isolated* if no target responds to it, although its peers reach them.
-//! - A *dropped* member has been dead for so long that `membership` has forgotten it. A store entry
-//!   keeps its incident open.
-//! - A *gap* is a time in which no node can check a target.
-//! - The *uplink* is this node's own connection to the network.
+//! [`Absences`](super::absences::Absences) times the grace period before the alert. A zone is
+//! treated as a node with a special name ([`alerts::zone_as_node`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,26 +22,19 @@ const SILENT: &str = "the node does not respond to other nodes";
 /// A peer whose last packet is older than this is taken to be gone, and not behind a lossy link.
 const LOSSY_PEER_HEARD_WITHIN: Duration = RESTART;
 
-/// The state of nodes and zones, as collected from other components.
 #[derive(Debug)]
 pub(crate) struct Attendance {
-    /// The members under suspicion.
     pub(crate) suspects: Vec<Arc<str>>,
     /// The members whose watermarks are overdue.
     pub(crate) late: Vec<Arc<str>>,
-    /// The zones with a live node.
     pub(crate) live_zones: BTreeSet<Arc<str>>,
-    /// The zones that targets need but that have no live node, each with a description for the
-    /// alert.
+    /// The zones that targets need but that have no live node, each with the alert's text.
     pub(crate) lost_zones: BTreeMap<Arc<str>, String>,
 }
 
 impl Incidents {
-    /// Tells the alerts state machine which nodes and zones have become absent, are back or were
-    /// removed. Called once a second, and when the members have changed.
-    ///
-    /// Also deletes the store entries of dropped members that are back, notes which peers may have
-    /// lossy links, and schedules early checks of down targets if a node has returned.
+    /// Tells the alerts which nodes and zones have become absent, are back or were removed. Called
+    /// once a second, and when the members have changed.
     pub(crate) fn update_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -78,7 +58,6 @@ impl Incidents {
         self.report_ended_absences(cx, verdicts, attendance);
     }
 
-    /// Records `absent_now`, and tells the alerts state machine of each new or changed absence.
     fn report_changed_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -95,7 +74,6 @@ impl Incidents {
         }
     }
 
-    /// Ends the incidents of the nodes and zones that are back or were removed.
     fn report_ended_absences(
         &mut self,
         cx: &mut Context<'_>,
@@ -109,7 +87,6 @@ impl Incidents {
         }
     }
 
-    /// Deletes the records of dropped members that are alive again.
     fn delete_returned_from_dropped(&mut self, cx: &mut Context<'_>) {
         let is_back = |name: &&Arc<str>| cx.members().living(name).is_some();
         let returned = Vec::from_iter(self.dropped.iter().filter(is_back).cloned());
@@ -118,9 +95,8 @@ impl Incidents {
         }
     }
 
-    /// Decides whether the incident of the node or zone with the subject id `id` is over. If so,
-    /// returns a subject that says that it is back, or that it was removed from the cluster.
-    /// Returns `None` if the incident stays open.
+    /// A subject that says that the node or zone `id` is back or was removed; `None` if its
+    /// incident stays open.
     fn subject_if_absence_ended(
         &self,
         cx: &Context<'_>,
@@ -154,18 +130,14 @@ impl Incidents {
         Some(Subject::returned_node(&name, cx.wall()))
     }
 
-    /// Notes whether a peer seems to be behind a lossy link, which affects when alerts are sent,
-    /// and which members must not be chosen to send them because of packet loss.
     fn update_lossy_peers(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         self.alerts.has_lossy_peer = has_lossy_peer(cx);
         self.exclude_unsteady_senders(cx, uplink);
     }
 
-    /// Updates `passed_over` from the *unsteady* members, which are or recently were absent.
-    ///
-    /// While this node's uplink loses packets, unsteady members are not chosen to send alerts. Such
-    /// a member may look alive while its report that it cannot reach a sink gets lost. It would
-    /// then stay responsible for that sink, even if only this node can reach the sink.
+    /// While this node's uplink loses packets, passes over the members that are or recently were
+    /// absent. Such a member may look alive while its report that it cannot reach a sink gets lost.
+    /// It would then stay responsible for that sink, even if only this node can reach it.
     fn exclude_unsteady_senders(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
         let passed_over = if uplink.loses_packets(cx.now) {
@@ -236,8 +208,7 @@ impl Incidents {
         !self.alerts.nodes_with_incidents().is_empty()
     }
 
-    /// Deletes what [`Self::publish_sinks_and_isolation`] has written on a node that is no longer a
-    /// member.
+    /// Deletes what [`Self::publish_sinks_and_isolation`] has written on a former member.
     pub(crate) fn delete_announcements_of(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         for key in [Key::UsableSinks, Key::Isolation].map(|key| key(Arc::clone(name))) {
             if cx.cluster.store.get(&key.to_bytes()).is_some() {
@@ -296,9 +267,8 @@ impl Incidents {
         ids
     }
 
-    /// Writes two store entries about this node, each only if it has changed: the sinks that it can
-    /// send to, and whether it is isolated. Peers need the first to choose who sends alerts, and
-    /// the second to raise an alert about this node. Called once a second.
+    /// Peers need the sinks to choose who sends alerts, and the isolation to raise an alert about
+    /// this node. Called once a second.
     pub(crate) fn publish_sinks_and_isolation(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
         // Wait for the store to sync, because a peer may have newer values of both entries.
         if !cx.members().is_ready() {
@@ -310,7 +280,6 @@ impl Incidents {
         self.publish_isolation(cx, me, uplink);
     }
 
-    /// Tells the peers which sinks this node, `me`, can send to, unless the stored list is current.
     fn publish_sinks(&mut self, cx: &mut Context<'_>, me: &Arc<str>) {
         // The incarnation grows with each restart, so peers can recognize a list from an earlier
         // process.
@@ -330,8 +299,7 @@ impl Incidents {
         }
     }
 
-    /// Tells the peers when this node, `me`, becomes or stops being *isolated*: no target responds
-    /// to this node, although the peers keep reaching the targets.
+    /// A node is *isolated* if no target responds to it, although its peers reach them.
     fn publish_isolation(&mut self, cx: &mut Context<'_>, me: Arc<str>, uplink: &Uplink) {
         let is_isolated = uplink.is_contradicted();
         let is_stored_as_isolated = self.isolated.contains(&me);
@@ -342,7 +310,6 @@ impl Incidents {
     }
 }
 
-/// An absence that raises an alert with this `text`.
 fn confirmed_absence(text: &str) -> Why {
     Why {
         text: Some(text.into()),
@@ -357,7 +324,6 @@ fn is_alive_and_not_alone(cx: &Context<'_>, name: &Arc<str>) -> bool {
     cx.cluster.members().living(name).is_some() && cx.cluster.living_in(in_any_zone) > 1
 }
 
-/// Whether this process started less than [`RESTART`] ago.
 fn has_just_started(cx: &Context<'_>) -> bool {
     cx.now.since(cx.members().began()) < RESTART
 }
@@ -372,8 +338,7 @@ fn may_only_seem_back(cx: &Context<'_>, verdicts: &Verdicts, name: &str) -> bool
         return true;
     }
 
-    // A live member may still be late with its checks. Just after a start, this node cannot rule
-    // that out until it has reviewed the member's progress report, its watermark.
+    // Just after a start, only a reviewed watermark rules out that a live member is late.
     let member = cx.members().living(name);
     has_just_started(cx) && member.is_some_and(|node| lacks_watermark(cx, verdicts, node))
 }
@@ -425,8 +390,7 @@ fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
         .collect()
 }
 
-/// The id that `peer` has stored, next to its gaps, for the member `name`, which it knows only from
-/// its disk.
+/// The id that `peer` has stored for the member `name`, which it knows only from its disk.
 fn remembered_id(cx: &Context<'_>, peer: &Arc<str>, name: &str) -> Option<NodeId> {
     let key = Key::Gaps(Arc::clone(peer)).to_bytes();
     let gaps = Gaps::decode(cx.now, cx.cluster.store.get(&key)?);

@@ -1,12 +1,4 @@
 //! Keeps a warning that comes and goes open, so that it does not cause a message each time.
-//!
-//! For example, a target whose latency hovers around its limit would be reported as slow and as
-//! fast again every few checks. So a warning ends as soon as its cause is gone only the first time.
-//! If it begins again within [`RECURRENCE_CHECKS`] checks, it is *recurring*, and ends only after
-//! as many *clean* checks in a row. A check is clean if it passes without the cause of the warning.
-//!
-//! Whether a warning is recurring is stored with it. The counts are not, because losing one merely
-//! costs a message or delays an end.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -45,11 +37,13 @@ pub(super) struct Assessment {
     pub(super) is_clean: bool,
 }
 
-/// A count of checks by target and topic. What it counts depends on the warning:
+/// Counts checks by target and topic; [`Next`] says what each count means.
 ///
-/// - While the warning is recurring, the clean checks in a row.
-/// - After the warning has ended, the checks since then. The count is dropped when it reaches
-///   [`RECURRENCE_CHECKS`], so its presence means that the warning has ended recently.
+/// A warning is *recurring* if it begins again within [`RECURRENCE_CHECKS`] checks of its end, as
+/// when a latency hovers around its limit. It then ends only after as many clean checks in a row.
+///
+/// Whether a warning is recurring is stored with it. The counts are not, because losing one merely
+/// costs a message or delays an end.
 #[derive(Debug, Default)]
 pub(super) struct Recurrences(BTreeMap<(Slot, Topic), u8>);
 
@@ -63,11 +57,7 @@ impl Recurrences {
         self.0.remove(&(slot, Topic::Latency));
     }
 
-    /// Returns the warning that a target has after a check. That is the `found` warning, unless the
-    /// `stored` warning keeps coming back and must stay open.
-    ///
-    /// For example, a shop that is slow, fast and soon slow again has a *recurring* warning, which
-    /// ends only after [`RECURRENCE_CHECKS`] fast checks in a row.
+    /// Returns the `found` warning, unless the `stored` one is recurring and must stay open.
     pub(super) fn apply_check(
         &mut self,
         probed: &Probed,
@@ -104,14 +94,12 @@ impl Recurrences {
 enum Check {
     /// The check has passed without the cause of the warning.
     Clean,
-    /// The check has neither passed nor failed.
     Inconclusive,
     /// The check has failed, or has not shown that the cause of the warning is gone.
     Unclean,
 }
 
 impl Check {
-    /// Classifies a check by its result and by what it has `found`.
     const fn of(probed: &Probed, found: &Assessment) -> Self {
         match probed.result {
             CheckResult::Inconclusive(_) => Self::Inconclusive,
@@ -124,8 +112,7 @@ impl Check {
 /// The state of a warning after a check.
 #[derive(Clone, Copy, Debug)]
 enum Next {
-    /// The warning is recurring. `clean_checks` is `None` if no run of them has begun, or if
-    /// this check has broken it.
+    /// `clean_checks` is `None` if no run of them has begun, or if this check has broken it.
     Recurring { clean_checks: Option<u8> },
     /// The check would end the warning, but it is recurring and needs more clean checks.
     KeptOpen { clean_checks: u8 },
@@ -136,9 +123,6 @@ enum Next {
 }
 
 impl Next {
-    /// The next state of a warning that keeps coming back. It ends only after [`RECURRENCE_CHECKS`]
-    /// clean checks in a row, which are passes without the cause of the warning.
-    ///
     /// `clean_before` is the number of clean checks before this `check`.
     fn while_recurring(change: Change, clean_before: Option<u8>, check: Check) -> Self {
         let is_clean = check == Check::Clean;
@@ -159,19 +143,18 @@ impl Next {
         }
     }
 
-    /// The next state of a warning that is absent or not recurring. `checks_since_end` is set if
-    /// the warning has ended recently.
+    /// `checks_since_end` is set if the warning has ended recently.
     fn while_not_recurring(change: Change, checks_since_end: Option<u8>, check: Check) -> Self {
         let is_conclusive = check != Check::Inconclusive;
         let checks_since_end = checks_since_end.map(|checks| checks + u8::from(is_conclusive));
         let has_ended_recently = checks_since_end.is_some();
 
         match change {
-            Change::Ends => Self::after_end(check),
-            // A warning that returns soon after its end becomes recurring.
+            // A warning can recur only if a clean check has ended it, and not a changed setting.
+            Change::Ends if check == Check::Clean => Self::RecentlyEnded { checks_since: 0 },
+            Change::Ends => Self::Ordinary,
             Change::Begins if has_ended_recently => Self::Recurring { clean_checks: None },
             Change::Begins => Self::Ordinary,
-            // Keep counting until the end is no longer recent.
             Change::Neither => match checks_since_end {
                 Some(checks_since) if checks_since < RECURRENCE_CHECKS => {
                     Self::RecentlyEnded { checks_since }
@@ -181,17 +164,6 @@ impl Next {
         }
     }
 
-    /// The state of a warning that has just ended. It can recur only if a clean check has ended it,
-    /// and not a change of its setting.
-    const fn after_end(check: Check) -> Self {
-        if matches!(check, Check::Clean) {
-            Self::RecentlyEnded { checks_since: 0 }
-        } else {
-            Self::Ordinary
-        }
-    }
-
-    /// The count to keep in [`Recurrences`].
     const fn count(self) -> Option<u8> {
         match self {
             Self::Recurring { clean_checks } => clean_checks,

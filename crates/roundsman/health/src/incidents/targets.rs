@@ -1,35 +1,19 @@
-//! Turns each target's row (its definition and status) into a *subject*, which describes the target
-//! and its incidents to the alerts state machine.
+//! Turns each target's row into a [`Subject`]. Start reading at [`Incidents::update_subjects`].
 //!
-//! The status alone is not enough: an outage in it may be long over, and a target that shows `up`
-//! may not have been checked for minutes. `targets/facts.rs` collects the facts, `condition.rs`
-//! decides on the target's [`Condition`], and this file puts the result into the subject.
-//! `targets/review.rs` has the work that depends on time. Start reading at
-//! [`Incidents::update_subjects`].
-//!
-//! - A turn examines one *slice* of the queued targets, and the rest is the *backlog*.
-//! - A *gap* is a time in which no node can check a target. Once it has lasted long enough, it is
-//!   an incident like an outage. Its [`Cause`] says why.
-//! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
-//!   neither an alert nor a recovery. A [`ResultWait`] is the state of the wait for that evidence.
-//! - A target's *owner* is the node that writes its status. A target that is checked from each zone
-//!   has one *per-zone check* for each, with a row of its own. The owner *reports* a failure in a
-//!   zone through the target's status or a warning.
-//! - A target whose zones have no live node is shown as `unknown`. Alerts use its real row, with
-//!   the stored status, so that an ongoing outage does not alert a second time.
-//! - A [`Defect`] is a deliberate bug, which the simulator turns on to prove that it would be
-//!   found.
+//! `targets/facts.rs` collects the facts, `condition.rs` decides on the [`Condition`], and
+//! `targets/review.rs` has the work that depends on time. Alerts use the real row, and not one that
+//! is overridden as `unknown`, so that an ongoing outage does not alert a second time.
 
 mod facts;
 mod review;
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Wall};
+use base::{Duration, Slot, Wall};
 use model::{InconclusiveReason, Onset, split_zone};
 
 use super::Incidents;
-use super::condition::{Condition, Facts, ResultWait, decide_condition};
+use super::condition::{Condition, Facts, decide_condition};
 use crate::alerts::{self, Subject};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -41,7 +25,6 @@ use facts::earliest_start_of_current_incident;
 /// The least time between two examinations of a target whose owner's report is awaited.
 const REEXAMINE_MIN: Duration = OUTAGE_OUTDATED_AFTER.checked_div(2).unwrap();
 
-/// What the examination of a target has found.
 #[derive(Debug)]
 struct Examination {
     facts: Facts,
@@ -85,11 +68,6 @@ impl AwaitedReport {
         }
     }
 
-    /// The time until the report is overdue.
-    const fn time_left(&self) -> Duration {
-        self.limit.saturating_sub(self.waited)
-    }
-
     /// Counts the wait towards a gap with another `cause`, if a recent check shows the failure.
     fn backdate_if_still_failing(&self, cause: Cause) -> Cause {
         if self.is_failure_current {
@@ -101,8 +79,8 @@ impl AwaitedReport {
 }
 
 impl Incidents {
-    /// Tells the alerts state machine about the removed targets, and about one batch of the targets
-    /// that are queued for examination. Also updates the gaps for the journal.
+    /// Tells the alerts about the removed targets and one slice of the queued ones. Also updates
+    /// the gaps for the journal.
     pub(super) fn update_subjects(
         &mut self,
         cx: &mut Context<'_>,
@@ -129,11 +107,8 @@ impl Incidents {
                 continue;
             };
 
-            // A hold makes the incident pending until the target fails again, for example after a
-            // maintenance window has ended.
-            let subject = self
-                .holds
-                .track_gap_and_apply_holds(cx, verdicts, slot, subject);
+            self.holds.track_gap(slot, &subject);
+            let subject = self.holds.apply_holds(cx, verdicts, slot, subject);
             if self.has_sinks {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
@@ -151,7 +126,6 @@ impl Incidents {
             self.to_examine.split_off(left_over)
         };
 
-        // Drop the removed targets, and replace each per-zone check with its target.
         let mut targets: Vec<Slot> = to_examine
             .into_iter()
             .filter_map(|slot| alerting_target(cx, slot))
@@ -161,11 +135,10 @@ impl Incidents {
         targets
     }
 
-    /// Returns why a target has no results (a *gap*), or `None` if it has no gap. If the target's
-    /// owner has yet to report a failure, also sets a timer for when that report is overdue.
+    /// `None` if the target has no gap. Also sets a timer for when its owner's report is overdue.
     ///
-    /// An overdue report can be a gap too. For example, zone `us` sees a shop down, but the shop's
-    /// owner is behind a lossy link and never reports that. Without a gap, nobody would be alerted.
+    /// An overdue report can be a gap too: if an owner behind a lossy link never reports that a
+    /// zone sees the target down, no alert would be sent otherwise.
     fn find_gap_cause_and_set_report_timer(
         &mut self,
         cx: &Context<'_>,
@@ -182,13 +155,13 @@ impl Incidents {
             return Some(report.backdate(Cause::silent_owner()));
         }
 
-        let examine_at = cx.now + report.time_left().max(REEXAMINE_MIN);
+        let time_left = report.limit.saturating_sub(report.waited);
+        let examine_at = cx.now + time_left.max(REEXAMINE_MIN);
         self.reports_due.insert(slot, examine_at);
         known_cause.map(|cause| report.backdate_if_still_failing(cause))
     }
 
-    /// Describes this node's wait for a target's owner to report a failure that a zone has seen.
-    /// Returns `None` if there is nothing to report, as is usual, or if the target has no owner.
+    /// `None` if there is no zone's failure to report, as is usual, or if the target has no owner.
     fn awaited_report(
         &self,
         cx: &Context<'_>,
@@ -205,11 +178,8 @@ impl Incidents {
         })
     }
 
-    /// Describes a target and its current incident for the alerts state machine. Returns `None` if
-    /// there is nothing to tell.
-    ///
-    /// Also updates the target's *gap* (a period without results) and its wait for a result that
-    /// decides the incident.
+    /// Describes a target and its incident; `None` if there is nothing to tell. Also updates its
+    /// gap and its wait for a result.
     fn examine_target(
         &mut self,
         cx: &Context<'_>,
@@ -217,7 +187,9 @@ impl Incidents {
         pauses: &Pauses,
         slot: Slot,
     ) -> Option<Subject> {
-        let gap_cause = self.reportable_gap_cause(cx, verdicts, slot);
+        let gap_cause = self
+            .find_gap_cause_and_set_report_timer(cx, verdicts, slot)
+            .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
 
         // Save the gap's start before the gap is updated. An outage that follows keeps this start.
         let previous_gap_start = self.gaps.incident_start(slot);
@@ -233,16 +205,22 @@ impl Incidents {
         }
 
         let row = row.open();
-        let facts = self.collect_facts_and_update_gap(
-            cx,
-            verdicts,
-            slot,
-            &row,
-            gap_cause.as_ref(),
-            previous_wait,
-        );
-        let condition = self.update_condition(slot, &facts, previous_wait, cx.now);
-        self.forget_zone_change_once_recovered(slot, condition, &facts);
+        let cause = gap_cause.as_ref();
+        let mut facts = self.collect_facts(cx, verdicts, slot, &row, cause, previous_wait);
+        // The other facts decide whether the gap may close, so the gap comes last.
+        facts.gap = self.update_gap(cx, slot, &row, cause, &facts);
+
+        let (condition, next_wait) = decide_condition(&facts, previous_wait, cx.now);
+        if let Some(next_wait) = next_wait {
+            self.result_waits.insert(slot, next_wait);
+        }
+
+        // A change of zones keeps a failing zone from prolonging the outage, so remember it until
+        // the target has no incident and no sink is owed a recovery.
+        let is_recovery_owed = facts.notified_start.is_some();
+        if condition == Condition::Clear && !is_recovery_owed {
+            self.zones_changed_in_outage.remove(&slot);
+        }
 
         let mut subject = self.describe(cx, pauses, &row);
         // A shop's alert waits while its gateway is being checked, which may prove to be the cause.
@@ -260,23 +238,6 @@ impl Incidents {
         Some(self.with_incident(cx, slot, &row, subject, examination))
     }
 
-    /// Returns the cause of a target's gap, or `None` if it has no gap. Also schedules another
-    /// examination if a report from the target's owner is awaited.
-    fn reportable_gap_cause(
-        &mut self,
-        cx: &Context<'_>,
-        verdicts: &Verdicts,
-        slot: Slot,
-    ) -> Option<Cause> {
-        let cause = self.find_gap_cause_and_set_report_timer(cx, verdicts, slot);
-        if Defect::GapsAreSilent.is_in(cx.defect) {
-            return None;
-        }
-        cause
-    }
-
-    /// Gives `subject` the incident that the target's condition calls for, if any, and marks it as
-    /// pending if it lacks evidence.
     fn with_incident(
         &self,
         cx: &Context<'_>,
@@ -323,39 +284,6 @@ impl Incidents {
         }
     }
 
-    /// Decides a target's condition, and stores its next wait, if it needs one. The caller has
-    /// taken `previous_wait` out of `result_waits`.
-    fn update_condition(
-        &mut self,
-        slot: Slot,
-        facts: &Facts,
-        previous_wait: ResultWait,
-        now: Time,
-    ) -> Condition {
-        let (condition, next_wait) = decide_condition(facts, previous_wait, now);
-        if let Some(next_wait) = next_wait {
-            self.result_waits.insert(slot, next_wait);
-        }
-        condition
-    }
-
-    /// Forgets that an operator changed a target's zones during an outage. That note keeps a
-    /// failing zone from prolonging the outage, so it is needed until the target has no incident
-    /// and no sink is owed a recovery.
-    fn forget_zone_change_once_recovered(
-        &mut self,
-        slot: Slot,
-        condition: Condition,
-        facts: &Facts,
-    ) {
-        let is_recovery_owed = facts.notified_start.is_some();
-        if condition == Condition::Clear && !is_recovery_owed {
-            self.zones_changed_in_outage.remove(&slot);
-        }
-    }
-
-    /// Describes a target for the alerts state machine: its status, its warnings, the titles of its
-    /// dependencies, and whether it has been paused for long.
     fn describe(&self, cx: &Context<'_>, pauses: &Pauses, row: &OpenRow) -> Subject {
         let wall = cx.wall();
         let warnings = self
@@ -375,10 +303,7 @@ impl Incidents {
         subject
     }
 
-    /// Adds an incident to `subject` for a gap that began at `since`.
-    ///
-    /// Also sets the *onset*: the time between the last result and the first missing one. Alerts
-    /// are grouped by their onsets.
+    /// Adds the incident of a gap, and its [`Onset`], by which alerts are grouped.
     fn with_gap_and_onset(
         &self,
         cx: &Context<'_>,
@@ -411,8 +336,7 @@ fn alerting_target(cx: &Context<'_>, slot: Slot) -> Option<Slot> {
     }
 }
 
-/// Adds the incident of a gap that began at `since` to a subject, and makes the subject depend on
-/// `lost_zones`.
+/// Also makes the subject depend on `lost_zones`.
 fn with_gap_incident(
     subject: Subject,
     row: &OpenRow,

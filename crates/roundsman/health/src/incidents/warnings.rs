@@ -1,19 +1,10 @@
-//! Decides when a target is slow, or its certificate or domain expires soon.
+//! Decides when a target is slow, or its certificate or domain expires soon. Start reading at
+//! [`Incidents::update_warnings`].
 //!
-//! After each check, the target's *owner*, the node that is responsible for it, derives the new
-//! warnings from the stored ones and the check's outcome ([`Probed`]), and stores them if they
-//! differ. A warning ends only on evidence, such as a passing check or a new threshold. A restart,
-//! takeover or outage therefore neither ends nor repeats it. Other modules notify the sinks. Start
-//! reading at [`Incidents::update_warnings`].
-//!
-//! - A [`Topic`] is what a warning is about: expiry or latency.
-//! - An *asset* is a certificate or a domain. Its *warning period* is how long before its expiry
-//!   the warning begins.
-//! - An expiry warning is repeated at fixed *steps*: 14, 7, 3 and 1 days before the expiry.
-//! - A *recurring* warning has returned soon after it ended. It then ends only after many *clean*
-//!   checks, which pass without its cause (`recurrence.rs`).
-//! - A [`Defect`] is a deliberate bug, which the simulator turns on to prove that it would be
-//!   found.
+//! After each check, the owner derives the new warnings from the stored ones. A warning ends only
+//! on evidence, such as a passing check or a new threshold, so a restart, takeover or outage
+//! neither ends nor repeats it. An expiry warning is repeated 14, 7, 3 and 1 days before the
+//! expiry.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +23,7 @@ use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 
 /// This many checks in a row begin or end a latency warning.
 const IN_A_ROW: u8 = 3;
-/// The tag of the stored field with the warning period that produced an expiry warning.
+/// The tag of the stored field with the period, in microseconds, that produced an expiry warning.
 const WARNING_PERIOD_TAG: u64 = 3;
 
 /// The tag of the empty field that marks a stored warning as recurring.
@@ -64,20 +55,8 @@ struct Streak {
 }
 
 impl Streak {
-    /// Counts a check, and begins a new streak if it differs from the last.
-    fn extend(&mut self, is_slow: bool) {
-        let length = if is_slow == self.is_slow {
-            self.length.saturating_add(1)
-        } else {
-            1
-        };
-        *self = Self { is_slow, length };
-    }
-
-    /// Counts a check, and returns the latency warning that the target has afterwards.
-    ///
-    /// `found` is a warning if the check was slow, and `None` if it was fast. `found` replaces
-    /// `stored` once [`IN_A_ROW`] checks in a row have contradicted `stored`.
+    /// Returns the latency warning after a check. `found`, which is `None` for a fast check,
+    /// replaces `stored` once [`IN_A_ROW`] checks in a row have contradicted that.
     fn count_check(&mut self, stored: Option<Warning>, found: Option<Warning>) -> Option<Warning> {
         let is_slow = found.is_some();
         let was_slow = stored.is_some();
@@ -86,7 +65,12 @@ impl Streak {
             return stored;
         }
 
-        self.extend(is_slow);
+        let length = if is_slow == self.is_slow {
+            self.length.saturating_add(1)
+        } else {
+            1
+        };
+        *self = Self { is_slow, length };
         if self.length >= IN_A_ROW {
             found
         } else {
@@ -110,7 +94,6 @@ impl Thresholds {
         Some((threshold.latency?, &mut threshold.streak))
     }
 
-    /// Forgets the thresholds of the target in `slot`, and records those of its new `definition`.
     /// `definition` is `None` if the target was removed.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
@@ -121,7 +104,6 @@ impl Thresholds {
             return;
         }
 
-        // The count of slow or fast checks restarts if the latency limit has changed.
         let streak = match old {
             Some(old) if old.latency == new.latency => old.streak,
             _ => Streak::default(),
@@ -135,7 +117,8 @@ impl Thresholds {
         self.0.insert(slot, threshold);
     }
 
-    /// How long before the expiry of `asset` the checked target's warning begins. Zero if it is off.
+    /// The *warning period*: how long before the expiry of `asset` the warning begins. Zero if it
+    /// is off.
     fn warning_period(&self, probed: &Probed, asset: Asset) -> Duration {
         let configured = self.0.get(&probed.slot).and_then(|threshold| match asset {
             Asset::Certificate => threshold.cert_valid_for,
@@ -173,12 +156,6 @@ fn stored_field<'a>(cx: &'a Context<'_>, slot: Slot, tag: u64) -> Option<Reader<
     Some(field)
 }
 
-/// The warning period, in microseconds, with which the target's stored warning was raised.
-fn stored_warning_period(cx: &Context<'_>, slot: Slot) -> Option<u64> {
-    stored_field(cx, slot, WARNING_PERIOD_TAG)?.number().ok()
-}
-
-/// Selects the warning of one topic from a target's `stored` warnings.
 fn warning_of_topic(
     cx: &Context<'_>,
     slot: Slot,
@@ -196,12 +173,10 @@ fn warning_of_topic(
     }
 }
 
-/// Completes an expiry warning with the name of its certificate or domain. Returns any other
-/// warning unchanged.
+/// Completes an expiry warning with the name of its certificate or domain.
 ///
-/// If the `stored` warning is about the same expiry, its name stays until the target's check or
-/// owner changes. This keeps the name steady when the servers behind a load balancer present
-/// different certificates with the same expiry.
+/// The name of a `stored` warning about the same expiry stays until the check or the owner changes,
+/// because servers behind a load balancer may present different certificates with the same expiry.
 fn with_asset_name(
     cx: &Context<'_>,
     probed: &Probed,
@@ -227,17 +202,15 @@ fn with_asset_name(
     Warning::Expiry(expiry, steps, name.cloned())
 }
 
-/// Whether a check saw the certificate or domain that expires at `expiry`. A domain also matches
-/// with a slightly different date, because its registry and registrar may disagree.
+/// A domain also matches with a slightly different date; see [`is_unrenewed_domain`].
 fn has_check_seen_same_asset(cx: &Context<'_>, probed: &Probed, expiry: Expiry) -> bool {
     probed
         .expiry
         .is_some_and(|seen| seen == expiry || is_unrenewed_domain(cx, probed, expiry))
 }
 
-/// The expiry that a check has found. For a domain that has not been renewed, this is the date in
-/// the `stored` warning, because registry and registrar may date one term slightly differently,
-/// which must not look like a new expiry.
+/// The expiry that a check has found. An unrenewed domain keeps the `stored` date, so that a
+/// slightly different one does not look like a new expiry.
 fn effective_expiry(cx: &Context<'_>, probed: &Probed, stored: Option<&Warning>) -> Option<Expiry> {
     match stored {
         Some(&Warning::Expiry(warned_expiry, ..))
@@ -286,11 +259,9 @@ impl Incidents {
         self.dependents.define(slot, definition);
     }
 
-    /// Derives a target's warnings about expiry, latency and its container from the outcome of a
-    /// check, and stores them if they have changed. Does nothing unless this node owns the target.
-    ///
-    /// Any other stored warning is dropped, such as a [`Warning::Partial`] that is left over from
-    /// when the target was checked from each zone.
+    /// Derives and stores a target's warnings about expiry, latency and its container, if this node
+    /// owns it. Drops any other, such as a [`Warning::Partial`] from when it was checked from each
+    /// zone.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let active = &cx.active[slot.index()];
@@ -333,8 +304,7 @@ impl Incidents {
         self.write_warnings(cx, slot, &warnings, warning_period, recurring);
     }
 
-    /// The warning period that applies to the expiry warning among `warnings`. Zero if there is no
-    /// such warning.
+    /// Zero if `warnings` has no expiry warning.
     fn period_of_expiry_warning(&self, probed: &Probed, warnings: &[Warning]) -> Duration {
         for warning in warnings {
             if let Warning::Expiry(Expiry { of: asset, .. }, ..) = warning {
@@ -344,8 +314,7 @@ impl Incidents {
         Duration::ZERO
     }
 
-    /// Whether a check may begin a warning, or there is any warning that it could end or count
-    /// towards.
+    /// Whether a check may begin a warning, or there is any that it could end or count towards.
     fn may_change_warnings(&self, probed: &Probed) -> bool {
         let has_threshold = self.thresholds.0.contains_key(&probed.slot);
         let may_warn = has_threshold || probed.expiry.is_some() || probed.container.is_some();
@@ -361,11 +330,8 @@ impl Incidents {
         self.write_warnings(cx, slot, warnings, Duration::ZERO, []);
     }
 
-    /// Stores a target's warnings with the warning period and the topics that are recurring.
-    /// Deletes the entry if there are no warnings.
-    ///
-    /// `warning_period` is how long before an expiry the warning begins. Storing the period lets
-    /// any later owner of the target notice that the user has changed the setting.
+    /// Deletes the entry if there are no warnings. Storing the `warning_period` lets any later
+    /// owner notice that the user has changed the setting.
     fn write_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -377,7 +343,6 @@ impl Incidents {
         let mut writer = Writer::new();
         writer.raw(&Warning::encode_all(warnings));
         writer.field_number(WARNING_PERIOD_TAG, micros(warning_period));
-        // An empty field is a flag: its presence marks the topic as recurring.
         for topic in recurring {
             writer.field_bytes(recurring_tag(topic), &[]);
         }
@@ -386,8 +351,6 @@ impl Incidents {
         self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
     }
 
-    /// Counts a check, and returns the expiry warning that the target has afterwards. A warning
-    /// that keeps coming back ends only after many *clean* checks, which show a renewal.
     fn next_expiry_warning(
         &mut self,
         cx: &Context<'_>,
@@ -407,8 +370,7 @@ impl Incidents {
             .apply_check(probed, Topic::Expiry, stored, found)
     }
 
-    /// Whether a check shows that the asset with `warned_expiry` has been renewed. Always false if
-    /// its warning is turned off.
+    /// Always false if the warning is turned off.
     fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, warned_expiry: Expiry) -> bool {
         let is_later = |seen: Expiry| seen.of == warned_expiry.of && seen.at > warned_expiry.at;
         probed.result == CheckResult::Passed
@@ -420,9 +382,6 @@ impl Incidents {
                 .is_zero()
     }
 
-    /// Counts a check, and returns the target's latency warning after it. A streak of slow checks
-    /// begins the warning, and a streak of fast ones ends it. A recurring warning stays until it
-    /// has had enough clean checks.
     fn next_latency_warning(
         &mut self,
         cx: &mut Context<'_>,
@@ -441,15 +400,14 @@ impl Incidents {
     fn has_passed_within_limit(&self, probed: &Probed) -> bool {
         let threshold = self.thresholds.0.get(&probed.slot);
         let limit = threshold.and_then(|threshold| threshold.latency);
-        // `late` is how long this node stalled during the probe, which does not count against the
-        // target.
+        // `late` is how long this node stalled during the probe, which is not the target's fault.
         let took = probed.latency.map(|took| took.saturating_sub(probed.late));
         let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
         probed.result == CheckResult::Passed && is_fast
     }
 
-    /// Decides which warning about an expiring certificate or domain a check calls for, if any.
-    /// Whether the warning keeps coming back is not considered here.
+    /// The expiry warning that a check calls for, regardless of whether the stored one is
+    /// recurring.
     fn expiry_warning_by_check(
         &self,
         cx: &Context<'_>,
@@ -486,8 +444,7 @@ impl Incidents {
         }
     }
 
-    /// Whether the `stored` warning that a certificate or domain expires soon stays unchanged after
-    /// a check. If not, `new_warning`, which is based on `found_expiry` alone, replaces it.
+    /// If not, `new_warning`, which is based on `found_expiry` alone, replaces the `stored` one.
     fn keeps_expiry_warning(
         &self,
         cx: &Context<'_>,
@@ -518,12 +475,11 @@ impl Incidents {
 
         // The expiry is unchanged, yet too far off for a warning. If the period is unchanged too,
         // this node's clock is merely behind, so the warning stays.
-        let period_when_raised = stored_warning_period(cx, probed.slot);
+        let field = stored_field(cx, probed.slot, WARNING_PERIOD_TAG);
+        let period_when_raised = field.and_then(|mut field| field.number().ok());
         period_when_raised == Some(micros(period))
     }
 
-    /// The latency warning after this check. [`IN_A_ROW`] slow checks begin a warning, and as many
-    /// fast checks end it. A shorter streak leaves the `stored` warning unchanged.
     fn latency_warning_by_streak(
         &mut self,
         cx: &mut Context<'_>,

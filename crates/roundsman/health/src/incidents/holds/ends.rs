@@ -1,14 +1,4 @@
-//! Finds the events that put a target's alert on hold.
-//!
-//! Each [`HoldTrigger`] is the end of something that kept the alert back:
-//!
-//! - A *suppression* has ended: a maintenance window, a silence or an acknowledgement.
-//! - A dependency has recovered, whose outage had suppressed the target's alert.
-//! - A *recheck* is due. The target's outage was only added to an earlier alert, so that a pager
-//!   did not ring again (it *shared the ring*). Now it gets an alert of its own if it still fails.
-//!
-//! - A *candidate* is a target that a trigger can affect: a job, or a target with an outage or a
-//!   gap.
+//! Finds the events that put a target's alert on hold: its [`HoldTrigger`]s.
 
 use std::sync::Arc;
 
@@ -24,8 +14,7 @@ use crate::targets::{OpenRow, Row};
 use crate::timing::BOOT_WAIT;
 
 impl Candidate {
-    /// Returns when the recheck that is `scheduled_at` this time is due on the monotonic clock. The
-    /// first call fixes the deadline, so that a change of the wall clock cannot postpone it.
+    /// The first call fixes the deadline, so that a change of the wall clock cannot postpone it.
     fn fix_recheck_deadline(&mut self, cx: &Context<'_>, scheduled_at: Wall) -> Time {
         // No recheck is scheduled more than `BOOT_WAIT` ahead, unless a clock is wrong.
         let wait = between(cx.wall(), scheduled_at).min(BOOT_WAIT);
@@ -45,10 +34,7 @@ impl Holds {
         }
     }
 
-    /// Tells the targets that depend on `name` of a recovery, and queues them for examination.
-    ///
-    /// Suppose that a shop depends on an API, which depends on a database. When the database
-    /// recovers, this is called for the database, and then for the API if that still fails.
+    /// Queues the dependents of `name`. Each that still fails passes the recovery on to its own.
     fn pass_on_recovery(&mut self, name: Arc<str>, mut recovery: Recovery) {
         // Skipping a known recovery also stops it from circling in a dependency cycle.
         let latest = self.recoveries.get(&name);
@@ -63,13 +49,11 @@ impl Holds {
             .map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
-        // Give the recovery the next sequence number, which marks it as new to the dependents.
+        // The next number marks the recovery as new to the dependents.
         recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
 
-    /// Passes a target's recovery on to its dependents, if it had an outage or a gap at its
-    /// `previous` examination.
     pub(super) fn tell_dependents_if_recovered(
         &mut self,
         row: &OpenRow,
@@ -86,11 +70,8 @@ impl Holds {
         self.record_recovery(row.name(), previous, time);
     }
 
-    /// Holds back a target's alert if its suppression has just ended, a dependency has just
-    /// recovered, or a recheck is due. The target must then fail again first.
-    ///
-    /// For example, if the gateway recovers at 10:00, the alert of the shop behind it waits for
-    /// another check. A job waits for its next run instead, unless its only incident is a gap.
+    /// Puts a target on hold if a trigger affects it. A job waits for its next run, unless its only
+    /// incident is a gap.
     pub(super) fn hold_if_affected(
         &mut self,
         cx: &Context<'_>,
@@ -108,11 +89,6 @@ impl Holds {
         }
     }
 
-    /// Keeps a target's alert back until its next failed check, if a reason for keeping quiet has
-    /// just ended or a recheck is due.
-    ///
-    /// For example, a shop is `down` when its maintenance window ends at 10:00. It may be back
-    /// already, so the alert waits for a check that fails after 10:00.
     fn hold_for_check_if_affected(
         &mut self,
         cx: &Context<'_>,
@@ -150,8 +126,6 @@ impl Holds {
         self.begin_hold(row.slot, hold);
     }
 
-    /// Marks a target's due rechecks as applied, and adds to `ends` each recheck that was scheduled
-    /// for after the start of the target's incident.
     fn add_due_rechecks(
         &mut self,
         cx: &Context<'_>,
@@ -213,12 +187,11 @@ impl Holds {
         end.cause_began.max(just_after_previous)
     }
 
-    /// Returns what has stopped keeping a target's alert quiet: a dependency has recovered, or a
-    /// window, silence or acknowledgement is over. Skips what happened up to `since`, or has been
-    /// applied to the target already.
+    /// Returns the recoveries and the ends of suppressions after `since` that are new to the
+    /// target.
     ///
-    /// A target with an outage or a gap also passes each recovery on to its own dependents. If
-    /// shop depends on api, and api on db, the recovery of db may bring back both.
+    /// A target with an incident also passes each recovery on, because the recovery of a database
+    /// may bring back both the API on it and the shop on that.
     pub(super) fn collect_ends_and_pass_on_recoveries(
         &mut self,
         row: &Row,
@@ -241,8 +214,8 @@ impl Holds {
         ends
     }
 
-    /// The recovery of `dependency`, if it is later than `since` and new to `candidate`. `None` too
-    /// if the dependency was not suppressing the candidate's alert, so there is nothing to hold.
+    /// `None` unless the recovery is new, later than `since`, and ends a suppression of
+    /// `candidate`.
     fn new_recovery(
         &self,
         dependency: &str,
@@ -255,8 +228,7 @@ impl Holds {
         applies.then_some(recovery)
     }
 
-    /// Finds the silences, maintenance windows and acknowledgements that have stopped covering a
-    /// target after `since`, and returns their ends. Skips those already applied to the target.
+    /// The ends after `since` of the suppressions that covered the target, unless already applied.
     fn new_suppression_ends(
         &mut self,
         subject: &Subject,
@@ -266,7 +238,6 @@ impl Holds {
         let ended = self.suppressions.ended_after(since);
         let patterns = self.suppressions.quiet().patterns;
 
-        // Count the matching below against the work limit of this turn.
         self.work_done += ended.len();
 
         let mut ends = Vec::new();

@@ -1,9 +1,4 @@
 //! Holds a job's alert until its next run, if an end explains why it has missed or failed a run.
-//!
-//! - A *job* is a target that sends a heartbeat for each *run* instead of being probed. It cannot
-//!   be checked early, so its hold waits for its next run.
-//! - An *end* is the end of a *suppression* (a maintenance window, a silence or an acknowledgement)
-//!   or of a dependency's outage.
 
 use base::Wall;
 
@@ -16,9 +11,6 @@ use crate::heartbeats::Runs;
 use crate::targets::{OpenRow, Row};
 
 impl Holds {
-    /// Gives a job until its next run before alerting, if its missed or failed run has an
-    /// explanation: a suppression or a dependency's outage that has just ended.
-    ///
     /// For example, an hourly backup misses its 10:00 run during a maintenance window that ends at
     /// 10:30. The alert then waits until the first run after 10:30 is overdue. If no sink has been
     /// notified, the missed run is also excluded from downtime.
@@ -61,12 +53,8 @@ impl Holds {
         }
     }
 
-    /// Returns the recoveries and ended suppressions that explain a job's missed or failed run.
-    ///
-    /// For example, a backup is due at 10:00 while its database is down, and the database recovers
-    /// at 10:05. That recovery explains the missed run, as would the end of a maintenance window.
-    ///
-    /// If the job has an incident, also passes the recoveries on to its dependents.
+    /// Returns the recoveries and ended suppressions that explain a job's missed or failed run. If
+    /// the job has an incident, also passes the recoveries on to its dependents.
     fn ends_explaining_run(
         &mut self,
         row: &Row,
@@ -144,8 +132,7 @@ impl Holds {
     }
 }
 
-/// The time of a job's run that has failed, or else of its next one, which may be overdue or still
-/// ahead.
+/// The time of a job's failed run, or else of its next one, which may be overdue.
 const fn failed_or_due_at(runs: &Runs) -> Wall {
     if runs.has_failed { runs.last } else { runs.due }
 }

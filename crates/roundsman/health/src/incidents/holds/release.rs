@@ -1,23 +1,15 @@
 //! Obtains the result that a hold waits for, and decides when the hold is over.
 //!
-//! A *hold* keeps a target's alert back after an *end*, such as that of a maintenance window or of
-//! a dependency's outage, because the target may work again. Every node has its own copy of the
-//! hold, but the target's *owner*, the node that writes its status, obtains the result. It tells
-//! the others through `resumed` in the status:
+//! Every node has its own copy of a hold, but the owner obtains the result, and tells the others
+//! through `resumed` in the status:
 //!
-//! - For a probed target, the owner checks at once. If the check fails, it *confirms* the outage by
-//!   setting `resumed` to the time of the end.
-//! - A *job* sends a heartbeat for each *run*, and cannot be checked early. The owner sets
-//!   `resumed` when it begins to wait for the next run, and clears it after a success.
+//! - A probed target is checked at once. A failure *confirms* the outage, and sets `resumed` to the
+//!   time of the end.
+//! - For a job, `resumed` is set when the wait for the next run begins, and cleared after a
+//!   success.
 //!
-//! To *release* a hold lets the alert go out, but keeps the hold. To *end* a hold removes it. A
-//! hold that follows a maintenance window is excluded from downtime. A *gap* is a time in which no
-//! node can check a target. A target that is checked from each zone has one *per-zone check* for
-//! each, from which its owner derives the *overall* state.
-//!
-//! An owner that has no hold itself neither checks early nor sets `resumed`. The hold then ends when
-//! the owner's regular progress report (its *watermark*) shows a new check, or else at the time by
-//! which it would have marked a working target as up.
+//! An owner without a hold does neither. The hold then ends when the owner's watermark shows a new
+//! check, or else by the time that it would have marked a working target as up.
 
 use base::{Duration, Slot, Time, Wall};
 use model::{State, Status};
@@ -35,7 +27,7 @@ use crate::verdicts::Verdicts;
 /// milliseconds.
 const OWNER_LEAD_MAX_MS: i64 = 60_000;
 
-/// The reason why a target's alert is held.
+/// One target's hold. *Releasing* it lets the alert go out, and *ending* it removes it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hold {
     /// The time of the end that has caused this hold.
@@ -43,8 +35,7 @@ pub(super) struct Hold {
     /// When this node learned of the end.
     since: Time,
     wait: Wait,
-    /// False once the alert is released. The hold is then kept to obtain, write or compare
-    /// `resumed`.
+    /// False once released. The hold is then kept to obtain, write or compare `resumed`.
     pub(super) blocks_alert: bool,
     /// This node has confirmed the outage, so it writes `resumed` if it is the owner.
     is_confirmed: bool,
@@ -54,7 +45,6 @@ pub(super) struct Hold {
     pub(super) is_renewal: bool,
 }
 
-/// What a hold waits for.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
     /// For a failed check, but no longer than `until`. If the check fails on another node, the
@@ -79,8 +69,6 @@ fn is_hold_needless(hold: &Hold, runs: &Runs, status: &Status) -> bool {
     has_missed_nothing && !is_wait_announced
 }
 
-/// Whether this node should check a target that has been on hold `since` this time ahead of its
-/// schedule.
 fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
     let can_check_early =
@@ -120,11 +108,8 @@ fn lowest_confirming_resumed(
 }
 
 impl Hold {
-    /// A hold that delays an alert until the target fails a check after `end`, such as the end of a
-    /// silence. `is_excluded_from_downtime` is set if the wait does not count as downtime.
-    ///
-    /// The target's owner reports the failure by writing its own time of the end to
-    /// [`Status::resumed`]. A time before `resumed_floor` is about an earlier end, and is ignored.
+    /// A hold that lasts until the target fails a check after `end`. A [`Status::resumed`] before
+    /// `resumed_floor` is about an earlier end, and is ignored.
     pub(super) fn for_check(
         cx: &Context<'_>,
         row: &OpenRow,
@@ -146,7 +131,6 @@ impl Hold {
         }
     }
 
-    /// A hold that waits until `deadline` for the first run of a job after `end`.
     pub(super) const fn for_run(
         cx: &Context<'_>,
         end: Wall,
@@ -177,19 +161,14 @@ impl Hold {
         !is_same_wait && !self.renews(resumed)
     }
 
-    /// Whether this is a *renewal*, a job's second wait, and `resumed` is from a wait before it.
+    /// Whether `resumed` is from a wait that this one renews.
     fn renews(&self, resumed: Wall) -> bool {
         self.is_renewal && resumed < self.cause_ended
     }
 
-    /// Whether `status` already tells the other nodes of this wait for a run. Any `resumed` does,
-    /// unless it is from an earlier wait that this one replaces.
+    /// Whether `status` already tells the other nodes of this wait for a run.
     fn is_announced_in(&self, status: &Status) -> bool {
         status.resumed.is_some_and(|resumed| !self.renews(resumed))
-    }
-
-    pub(super) const fn is_released(&self) -> bool {
-        !self.blocks_alert
     }
 
     /// The wait for a job's next run, while it keeps the alert back.
@@ -235,12 +214,10 @@ impl Holds {
         }
     }
 
-    /// Releases the alert, but keeps the hold.
     fn release(&mut self, slot: Slot) {
         self.set_blocks_alert(slot, false);
     }
 
-    /// Puts the alert of a target that has a hold back on hold, or releases it.
     fn set_blocks_alert(&mut self, slot: Slot, blocks_alert: bool) {
         if let Some(hold) = self.holds.get_mut(&slot)
             && std::mem::replace(&mut hold.blocks_alert, blocks_alert) != blocks_alert
@@ -249,8 +226,7 @@ impl Holds {
         }
     }
 
-    /// Brings this node's hold on an alert in line with the status that the target's owner has
-    /// written. The status can end a wait for a check, or begin a wait for a job's next run.
+    /// The owner's status can end a wait for a check, or begin a wait for a job's next run.
     pub(super) fn follow_owner_status(
         &mut self,
         cx: &Context<'_>,
@@ -271,12 +247,8 @@ impl Holds {
         }
     }
 
-    /// Whether `row` shows how a target has fared since `end`, so that its hold need not wait for a
-    /// check any longer.
-    ///
-    /// The owner confirms an outage by setting `resumed` to its own time of the end. That can be
-    /// before this node's `end`, if each node has dated the end when it learned of it. So any
-    /// `resumed` from `resumed_min` on counts.
+    /// Whether `row` shows how a target has fared since `end`. The owner may have dated the end
+    /// earlier than this node, so any `resumed` from `resumed_min` on counts.
     fn is_check_answered(&self, row: &OpenRow, end: Wall, resumed_min: Wall) -> bool {
         if row.is_outage() {
             let is_confirmed = row.status.resumed.is_some_and(|at| at >= resumed_min);
@@ -288,10 +260,7 @@ impl Holds {
         }
     }
 
-    /// Makes this node hold back a job's alert for as long as the job's owner does.
-    ///
-    /// Suppose that maintenance of a backup ends at 10:00. The owner writes 10:00 to the status as
-    /// `resumed`, and waits for the next run. This node must wait for the same run.
+    /// Makes this node wait for the same run of a job as the job's owner.
     fn adopt_owners_wait_if_job(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
         let slot = row.slot;
         let Some(owner_waits_since) = row.status.resumed else {
@@ -330,11 +299,8 @@ impl Holds {
         }
     }
 
-    /// Advances a hold that waits for a new check of the target. Lets the alert go out if no node
-    /// can check the target, or if a check has confirmed the outage. Otherwise, requests an early
-    /// check where one is needed.
-    ///
-    /// Checks that fail on this node are handled in [`Self::check_failed`] instead.
+    /// Lets the alert go out if no node can check the target or a peer has confirmed the outage, or
+    /// else requests an early check. [`Self::check_failed`] handles the failures on this node.
     fn await_check(
         &mut self,
         cx: &Context<'_>,
@@ -382,7 +348,7 @@ impl Holds {
             return false;
         }
 
-        // Without an outage, the held alert is about a gap: no node can check the target.
+        // Without an outage, the held alert is about a gap.
         if !row.is_outage() {
             self.end_hold(slot);
             return true;
@@ -390,8 +356,8 @@ impl Holds {
 
         let is_uncheckable = verdicts.gap_cause(cx, slot).is_some();
         if is_uncheckable {
-            // Let the alert go out, but keep the hold. Peers may still be waiting for this node to
-            // report a failed check.
+            // Keep the hold, because peers may still be waiting for this node to report a failed
+            // check.
             self.release(slot);
         }
         is_uncheckable
@@ -409,9 +375,8 @@ impl Holds {
         is_settled && !checks.iter().any(is_outdated) && checks.iter().any(is_down)
     }
 
-    /// Advances a hold that waits for a job's next run, which must be reported by `deadline`. The
-    /// alert is held until then, and released if the run is missed or fails. The hold itself is
-    /// kept until the job is up, so that a job that stays down gets no second wait.
+    /// Holds the alert until the job's next run fails or misses `deadline`. The hold itself is kept
+    /// until the job is up, so that a job that stays down gets no second wait.
     fn await_run(
         &mut self,
         cx: &Context<'_>,
@@ -421,7 +386,6 @@ impl Holds {
         deadline: Wall,
     ) {
         let Some(runs) = sources.jobs.runs(cx, slot) else {
-            // The target is no longer a job, or has no runs to wait for.
             return self.end_hold(slot);
         };
         let row = cx.row(slot);
@@ -432,10 +396,8 @@ impl Holds {
         if !has_run_since_end {
             self.wait_for_first_run(cx, slot, hold, deadline, &runs, &newest_status);
         } else if runs.has_failed {
-            // The awaited run has failed, so the alert may go out.
             self.release(slot);
         } else if row.state() == State::Up {
-            // The run has succeeded, and the status shows it.
             self.finish_wait(cx, slot, &newest_status);
         } else {
             // The run has succeeded, but the owner needs a few checks to mark the job as up. Hold
@@ -447,10 +409,6 @@ impl Holds {
         }
     }
 
-    /// Holds a job's alert until `deadline`, to give the job a chance to run again.
-    ///
-    /// For example, a backup misses its run during maintenance that ends at 10:00. Its alert waits
-    /// until its first run after 10:00 is overdue.
     fn wait_for_first_run(
         &mut self,
         cx: &Context<'_>,
@@ -464,7 +422,6 @@ impl Holds {
         self.set_blocks_alert(slot, is_waiting);
 
         if is_hold_needless(&hold, runs, newest_status) {
-            // The job has missed no run after all.
             self.end_hold(slot);
         } else if is_waiting && cx.owns(slot) {
             // Tell the other nodes, so that they hold the alert too.
@@ -482,8 +439,8 @@ impl Holds {
         }
     }
 
-    /// Tells the other nodes, through the job's status, that its alert waits for its next run. Does
-    /// nothing if `status` says so already. Only the job's owner may call this.
+    /// Tells the other nodes that the alert waits for the job's next run. Only the owner may call
+    /// this.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
         let is_announced = hold.is_announced_in(status);
         let follows_maintenance = hold.is_excluded_from_downtime;

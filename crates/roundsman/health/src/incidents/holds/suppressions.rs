@@ -1,18 +1,9 @@
-//! Notices when a *suppression* ends: a maintenance window, a silence or an acknowledgement.
+//! Notices when a suppression ends. Nothing announces that, so [`Suppressions::update`] compares
+//! what is active with what was before.
 //!
-//! Nothing announces such an end, so [`Suppressions::update`] compares what is active with what was
-//! active before. `ends.rs` then makes the affected alerts wait for a new failure. This file does
-//! not know which targets a suppression selects.
-//!
-//! A suppression ends in one of two ways:
-//!
-//! - It *expires* on schedule. All nodes *agree* on that time.
-//! - It is *cut short*, because it was deleted, shortened or given other matchers, or because its
-//!   duration has *elapsed* on the monotonic clock while the wall clock is behind. Each node dates
-//!   such an end when it learns of it.
-//!
-//! All three kinds of suppression have the type [`Silence`], and [`Quiet`] is the list of them that
-//! the alerts state machine keeps.
+//! A suppression either *expires* on schedule, at a time on which all nodes agree, or is *cut
+//! short*: deleted, shortened, given other matchers, or elapsed on the monotonic clock while the
+//! wall clock is behind. Each node dates such an end when it learns of it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,9 +12,12 @@ use base::{Time, Wall};
 
 use crate::alerts::{Alerts, Quiet, Silence, after};
 
-/// An event after which an alert must wait for a new failure: a suppression has ended, a dependency
-/// has recovered, or a *recheck* is due. That is the check of a target whose outage has so far only
-/// been added to an earlier alert.
+/// An *end*, after which an alert must wait for a new failure:
+///
+/// - A suppression has ended.
+/// - A dependency has recovered, whose outage had suppressed the alert.
+/// - A *recheck* is due. The outage had only shared the ring of an earlier alert, and now gets an
+///   alert of its own if the target still fails.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct HoldTrigger {
     /// Counts the triggers in the order in which this node learned of them.
@@ -32,8 +26,7 @@ pub(super) struct HoldTrigger {
     pub(super) cause_began: Wall,
     /// When it ended.
     pub(super) at: Wall,
-    /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of
-    /// the end.
+    /// Whether all nodes have the same `at`; see [`EndTime`].
     pub(super) is_time_agreed: bool,
     /// A maintenance window has ended.
     pub(super) is_window: bool,
@@ -41,7 +34,6 @@ pub(super) struct HoldTrigger {
     pub(super) is_recovery: bool,
 }
 
-/// When something has ended, and whether all nodes agree on that time.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum EndTime {
     /// All nodes have this time.
@@ -79,7 +71,8 @@ impl HoldTrigger {
     }
 }
 
-/// The suppressions that are active or have recently ended.
+/// The suppressions that are active or have recently ended. A *suppression* is a maintenance
+/// window, a silence or an acknowledgement, and all three have the type [`Silence`].
 #[derive(Debug, Default)]
 pub(super) struct Suppressions {
     /// The list from which `active` was computed.
@@ -90,12 +83,10 @@ pub(super) struct Suppressions {
     /// When the first active silence ends on the monotonic clock.
     elapses_at: Option<Time>,
     active: Vec<Arc<Silence>>,
-    /// By name, since when each active suppression has been active, even if an edit has moved its
-    /// start.
+    /// By name, since when each has been active, even if an edit has moved its start.
     active_since: BTreeMap<Arc<str>, Wall>,
     /// Sorted by [`HoldTrigger::at`].
     ended: Vec<(HoldTrigger, Arc<Silence>)>,
-    /// The last [`HoldTrigger::number`] that was given out.
     last_number: u64,
 }
 
@@ -118,16 +109,13 @@ fn start_of(suppression: &Silence, active_since: &BTreeMap<Arc<str>, Wall>) -> W
 }
 
 impl Suppressions {
-    /// Finds out which maintenance windows, silences and acknowledgements are active now. Returns
-    /// whether any of these *suppressions* has ended since the last call.
+    /// Returns whether any suppression has ended since the last call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
         let quiet = alerts.quiet();
         if self.is_current(quiet, now, wall) {
             return false;
         }
 
-        // Remember the list of suppressions and the time of its next start or end, so that
-        // `is_current` can skip the work while nothing changes.
         self.quiet = Arc::clone(quiet);
         self.valid_from = wall;
         self.valid_until = quiet.next(wall);
@@ -156,14 +144,12 @@ impl Suppressions {
         let cut_short = self.cut_short(was_active, wall);
         let has_any_ended = !expired.is_empty() || !cut_short.is_empty();
 
-        // A silence until 10:00 expires at 10:00 on every node.
         for suppression in expired {
             let began = start_of(&suppression, was_active_since);
             let end = HoldTrigger::new(began, EndTime::Agreed(suppression.until));
             self.add_end(end, suppression);
         }
 
-        // A silence that is deleted early ends on each node when that node learns of the deletion.
         for suppression in cut_short {
             let began = start_of(&suppression, was_active_since);
             let end = HoldTrigger::new(began, EndTime::Local(wall));
@@ -174,8 +160,8 @@ impl Suppressions {
         has_any_ended
     }
 
-    /// By name, since when each of the suppressions in `active` has been active. One that was
-    /// active at the last update keeps its start, even if an edit has moved that to a later time.
+    /// A suppression that was active at the last update keeps its start, even if an edit has moved
+    /// it.
     fn starts_of(&self, active: &[Arc<Silence>]) -> BTreeMap<Arc<str>, Wall> {
         let mut starts = BTreeMap::new();
         for suppression in active {
@@ -235,8 +221,7 @@ impl Suppressions {
             .collect()
     }
 
-    /// Of the suppressions that were active before this update, those that have ended ahead of
-    /// their schedule.
+    /// Of the `suppressions` that were active, those that have ended ahead of their schedule.
     fn cut_short(&self, mut suppressions: Vec<Arc<Silence>>, wall: Wall) -> Vec<Arc<Silence>> {
         let listed: BTreeSet<_> = self
             .listed()
@@ -283,7 +268,6 @@ impl Suppressions {
         &self.active
     }
 
-    /// The suppressions that have ended later than `since`.
     pub(super) fn ended_after(&self, since: Wall) -> &[(HoldTrigger, Arc<Silence>)] {
         &self.ended[self.ended.partition_point(|(end, _)| end.at <= since)..]
     }

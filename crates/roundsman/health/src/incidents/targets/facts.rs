@@ -1,12 +1,4 @@
-//! Collects the [`Facts`] from which `condition.rs` decides on a target's condition, and opens or
-//! closes the target's gap according to them.
-//!
-//! - A *gap* is a time in which no node can check a target. Once it has lasted long enough, it is
-//!   an incident like an outage. Its [`Cause`] says why.
-//! - A target's *owner* is the node that writes its status. A target that is checked from each zone
-//!   has one *per-zone check* for each, with a row of its own. The owner *reports* a failure in a
-//!   zone through the target's status or a warning.
-//! - The *uplink* is this node's own connection to the network.
+//! Collects a target's [`Facts`], and opens or closes its gap according to them.
 
 use base::{Slot, Time, Wall};
 use model::{Reason, State, Transition};
@@ -21,27 +13,9 @@ use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OUTAGE_OUTDATED_AFTER};
 use crate::verdicts::{Cause, Verdicts};
 
 impl Incidents {
-    /// Collects the facts about a target, and opens or closes its gap according to them. The result
-    /// includes the new state of the gap.
-    pub(super) fn collect_facts_and_update_gap(
-        &mut self,
-        cx: &Context<'_>,
-        verdicts: &Verdicts,
-        slot: Slot,
-        row: &OpenRow,
-        gap_cause: Option<&Cause>,
-        previous_wait: ResultWait,
-    ) -> Facts {
-        let mut facts = self.collect_facts(cx, verdicts, slot, row, gap_cause, previous_wait);
-        // The other facts decide whether the gap may close, so the gap comes last.
-        facts.gap = self.update_gap(cx, slot, row, gap_cause, &facts);
-        facts
-    }
-
-    /// Collects what `condition.rs` needs to know about a target. [`Facts::gap`] is left for the
-    /// caller to fill in. `gap_cause` is set if the target cannot be checked. `previous_wait` is
-    /// the wait for a check result that the last examination of the target left running.
-    fn collect_facts(
+    /// Leaves [`Facts::gap`] for the caller to fill in. `previous_wait` is the wait that the last
+    /// examination left running.
+    pub(super) fn collect_facts(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -67,7 +41,6 @@ impl Incidents {
         let ongoing_zone_failure = notified_start
             .and_then(|began| self.failure_that_prolongs_outage(cx, verdicts, slot, row, began));
 
-        // A result or a pause has changed the state after the notified incident began.
         let has_changed_since_notified =
             notified_start.is_some_and(|began| began < earliest_start_of_current_incident(row));
 
@@ -90,10 +63,9 @@ impl Incidents {
         }
     }
 
-    /// The failure in one of a target's zones that keeps open the notified outage that `began` at
-    /// this time. A target that is checked from each zone can turn `up` merely because healthy
-    /// zones have come back online, so a zone that still fails prolongs the outage. That does not
-    /// apply if an operator has since changed the target's zones or paused it.
+    /// A target that is checked from each zone can turn `up` merely because healthy zones are back
+    /// online, so a zone that still fails prolongs the notified outage. That does not apply if an
+    /// operator has since changed the target's zones or paused it.
     fn failure_that_prolongs_outage(
         &self,
         cx: &Context<'_>,
@@ -108,9 +80,6 @@ impl Incidents {
         verdicts.ongoing_zone_failure(cx, slot, began)
     }
 
-    /// Collects the facts from which `condition.rs` decides whether the outage in a target's row
-    /// may be over, and so must wait for another check. `gap_cause` is why the target could not be
-    /// checked, if it could not.
     fn outage_facts(
         &self,
         cx: &Context<'_>,
@@ -150,9 +119,8 @@ impl Incidents {
         }
     }
 
-    /// Updates a target's *gap*, a time in which no node can check it, and returns the gap's state.
-    /// `cause` is why no node can check it now, or `None` if one can.
-    fn update_gap(
+    /// `cause` is why no node can check the target now, or `None` if one can.
+    pub(super) fn update_gap(
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
@@ -168,7 +136,6 @@ impl Incidents {
         // A gap may be dated back, but not into the previous incident.
         let not_before = earliest_start_of_current_incident(row);
 
-        // The journal shows since when the target has had no result.
         self.journal_gaps.record_without_result_since(
             slot,
             wall,
@@ -176,7 +143,6 @@ impl Incidents {
             cause.without_result_for,
         );
 
-        // A gap becomes an incident only once it has lasted for some time.
         let earliest_start = earliest_gap_start(cx, slot, not_before, wall);
         let incident_start =
             self.gaps
@@ -190,8 +156,8 @@ impl Incidents {
         }
     }
 
-    /// Closes any gap of a target that has no cause for one, unless the target has neither a recent
-    /// result, a pause nor an outage yet. Returns the state of the gap.
+    /// A gap whose cause is gone stays open until the target has a recent result, a pause or an
+    /// outage.
     fn close_gap_if_answered(&mut self, slot: Slot, facts: &Facts) -> Gap {
         let is_answered = facts.is_confirmed || facts.outage.is_some();
         if self.gaps.is_open(slot) && !is_answered {
@@ -236,8 +202,7 @@ impl Incidents {
     }
 }
 
-/// Whether a recent check supports a target's status, or none can be expected because the target is
-/// paused.
+/// Whether a recent check supports a target's status, or the target is paused.
 fn is_status_confirmed(
     cx: &Context<'_>,
     verdicts: &Verdicts,

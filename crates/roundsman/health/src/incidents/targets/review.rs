@@ -1,12 +1,4 @@
 //! Does the work on the incidents of targets that depends on time.
-//!
-//! - A turn examines one *slice* of the queued targets, and the rest is the *backlog*.
-//! - A *gap* is a time in which no node can check a target.
-//! - An *absence* is a time in which a node or a zone is missing.
-//! - A *pending* incident lacks evidence, so *sinks* (the destinations of notifications) get
-//!   neither an alert nor a recovery. A
-//!   [`ResultWait`](crate::incidents::condition::ResultWait) is the state of the wait for
-//!   that evidence.
 
 use std::sync::Arc;
 
@@ -24,8 +16,6 @@ use crate::timing::{CONFIRM_MAX, ZONE_LOSS_KEPT};
 use crate::verdicts::Verdicts;
 
 impl Incidents {
-    /// Does the work that depends on time: turns due gaps into incidents, stores the start times of
-    /// gaps and absences, requests early checks, and queues the targets whose waits are over.
     /// Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.alerts
@@ -36,12 +26,15 @@ impl Incidents {
         self.store_gaps_entry(cx);
 
         self.review_waiting_targets(cx, verdicts);
-        self.queue_targets_with_overdue_reports(cx.now);
+
+        // These targets' owners should have reported a zone's failure by now.
+        let overdue = self.reports_due.extract_if(.., |_, due| *due <= cx.now);
+        self.to_examine.extend(overdue.map(|(slot, _)| slot));
+
         self.request_early_checks(cx);
     }
 
-    /// Remembers the time at which each absent zone was lost, so that its nodes can read it when
-    /// they return.
+    /// Remembers when each absent zone was lost, so that its nodes can read that when they return.
     fn update_zone_losses(&mut self, now: Time) {
         for (id, since) in self.absences.starts() {
             if let Some(zone) = alerts::node_as_zone(name_in_id(&id)) {
@@ -53,12 +46,13 @@ impl Incidents {
         self.zone_losses.retain(|_, (_, expiry)| *expiry > now);
     }
 
-    /// Saves what this node knows about gaps and absences, for its peers and for its own restart.
-    /// Gaps and absences share one store entry, which is written only if it has changed.
+    /// Saves the gaps and absences in one store entry, for the peers and for this node's restart.
     fn store_gaps_entry(&mut self, cx: &mut Context<'_>) {
         let mut other_times = Vec::new();
         self.add_absence_starts(cx, &mut other_times);
-        self.add_zone_losses(&mut other_times);
+        for (key, (lost_at, _expiry)) in &self.zone_losses {
+            other_times.push((Arc::clone(key), *lost_at));
+        }
         self.add_disk_only_members(cx, &mut other_times);
 
         if let Some(encoded) = self.gaps.take_change(cx.now, other_times) {
@@ -82,14 +76,6 @@ impl Incidents {
         }
     }
 
-    /// Adds the time of each recent loss of a zone to `other_times`, so that the zone's nodes can
-    /// read the time when they return.
-    fn add_zone_losses(&self, other_times: &mut Vec<(Arc<str>, Wall)>) {
-        for (key, (lost_at, _expiry)) in &self.zone_losses {
-            other_times.push((Arc::clone(key), *lost_at));
-        }
-    }
-
     /// Adds to `other_times` each member that has an incident and is known to this node only from
     /// its disk. Otherwise, a new peer that has never heard of the member would take it to be
     /// removed, and end the incident.
@@ -104,13 +90,11 @@ impl Incidents {
         }
     }
 
-    /// Follows up on the targets whose alerts or recoveries wait for evidence. Requests early
-    /// checks, and adds a target to `to_examine` if its wait may be over.
-    ///
     /// Nothing is added while `to_examine` has a backlog. No alert is sent during a backlog, and
     /// adding the same targets every second could make the backlog endless.
     fn review_waiting_targets(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
-        let has_backlog = self.has_backlog();
+        // Targets that were queued after a complete turn are no backlog.
+        let has_backlog = self.backlog_at.is_some() && !self.to_examine.is_empty();
         if !has_backlog {
             let dependents = std::mem::take(&mut self.waiting_dependents);
             self.to_examine.extend(dependents);
@@ -135,19 +119,6 @@ impl Incidents {
         }
     }
 
-    /// Whether the last turn has left work undone, and queued targets remain. Targets that were
-    /// queued after a complete turn are no backlog.
-    fn has_backlog(&self) -> bool {
-        self.backlog_at.is_some() && !self.to_examine.is_empty()
-    }
-
-    /// Queues the targets whose owners should have reported a zone's failure by now.
-    fn queue_targets_with_overdue_reports(&mut self, now: Time) {
-        let overdue = self.reports_due.extract_if(.., |_, due| *due <= now);
-        self.to_examine.extend(overdue.map(|(slot, _)| slot));
-    }
-
-    /// Requests the early checks that [`Self::schedule_early_checks`] has scheduled.
     fn request_early_checks(&mut self, cx: &Context<'_>) {
         self.early_checks
             .retain(|_, returned_at| cx.now.since(*returned_at) < CONFIRM_MAX);
@@ -180,7 +151,6 @@ impl Incidents {
         }
     }
 
-    /// Whether every sink is known to have received an alert about the outage of `target`.
     fn do_all_sinks_know_outage(&self, target: &str) -> bool {
         self.alerts.has_outage_by_sink(target).all(|knows| knows)
     }
