@@ -1,32 +1,9 @@
-//! One whole node, which routes inputs and effects between its components.
-//!
-//! Start reading at [`Node::handle`], where each input is one match arm. `turn.rs` has the *turn*,
-//! the step that follows every input. A standalone node is a cluster of one. This module knows
-//! nothing of sockets, disks, YAML or HTTP: the *agent*, the program around the node, runs its
-//! probes and does its I/O.
-//!
-//! Components do not call each other. They queue *effects*, which `effects.rs` passes on.
-//! `self.with_verdicts(...)` and its like call a component and then apply its effects.
-//! `self.apply_effects()` applies those of `verdicts` and `incidents` after a direct call.
+//! One whole node, which routes inputs and effects between its components. Start reading at
+//! [`Node::handle`].
 //!
 //! Readers must not see a change that a crash could undo. So changes are collected in the open
-//! *batch* (`staging.open`), which is then *sealed*: closed and handed to the disk. Once the disk
-//! has confirmed it, its changes are published in an immutable *view*.
-//!
-//! Other terms:
-//!
-//! - A *slot* is a target's index on this node. Targets live in arrays indexed by slot, so the work
-//!   per check does not grow with their number. A target's *row* holds its definition and status.
-//! - A *slice* is the number of targets that one input may process during *bulk work*, such as a
-//!   reload of a million targets.
-//! - A *streak* is a run of check results that has not changed the target's status yet.
-//! - A node *yields* a target that it cannot check, which passes it to the next node.
-//! - A *job* is a program that sends heartbeats to a `push` target.
-//! - The *uplink* is this node's own connection to the network. A *sink* is a destination for
-//!   notifications.
-//! - The *journal* is the stored record of past and open incidents.
-//! - An *origin* is an ID under which one process has written to the replicated store.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval.
+//! batch (`staging.open`), which is then sealed and handed to the disk. Once the disk has confirmed
+//! it, its changes are published in a [`View`].
 
 mod boot;
 #[cfg(test)]
@@ -57,8 +34,8 @@ use model::outcome::Probed;
 
 use crate::alerts::{self, Key};
 use crate::cluster::{
-    Answer, Batch, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section,
-    origins, status_key,
+    Answer, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section, origins,
+    status_key,
 };
 use crate::config::{ConfigSync, Items};
 use crate::context::Shared;
@@ -81,7 +58,10 @@ use log_limiter::LogLimiter;
 use orphans::Orphans;
 use snapshot::Snapshot;
 
-/// The state machine of one node, which owns all components.
+/// The state machine of one node, which owns all components. A standalone node is a cluster of one.
+///
+/// It knows nothing of sockets, disks, YAML or HTTP. The *agent*, the program around it, runs its
+/// probes and does its I/O.
 #[derive(Debug)]
 pub struct Node {
     config: Config,
@@ -162,8 +142,7 @@ impl Node {
         self.shared.now = self.shared.now.max(now);
         input.bound_text();
 
-        // Limit how many targets this input may process (its *slice*), so that bulk work such as a
-        // reload does not delay the checks.
+        // Limit the work of this input, so that a reload, for example, does not delay the checks.
         let is_tick = matches!(input, Input::Tick);
         let slice_size = self.slice_size(is_tick);
         self.shared.cluster.slice.renew(slice_size);
@@ -174,13 +153,11 @@ impl Node {
             self.route(input);
         }
 
-        // Run the work that is now due, once the node has received the records from its disk.
         if self.lifecycle.is_restored() {
             self.turn(is_tick);
         }
     }
 
-    /// How many targets the current input may process.
     fn slice_size(&self, is_tick: bool) -> usize {
         if self.shared.is_booting {
             // No checks run yet, and the boot cannot finish without all targets.
@@ -194,7 +171,6 @@ impl Node {
         }
     }
 
-    /// Passes an input to the component that handles it. [`Input`] describes each variant.
     fn route(&mut self, input: Input) {
         let cx = &mut self.shared.context();
         let now = cx.now;
@@ -222,7 +198,12 @@ impl Node {
                 self.reply(request, reply);
             }
             Input::Probed(probed) => self.probe_finished(probed),
-            Input::Persisted(batch) => self.batch_persisted(batch),
+            Input::Persisted(batch) => {
+                self.shared.staging.persisted(batch);
+                if let Some(flush) = self.commits.persisted(batch) {
+                    self.shared.cluster.persisted(self.shared.now, flush);
+                }
+            }
             Input::Received(from, way, bytes) => self.packet_received(from, way, &bytes),
             Input::Join(addresses) => cx.cluster.join(now, addresses),
             Input::Listed(resolved_peers) => cx.cluster.listed(now, resolved_peers),
@@ -247,7 +228,11 @@ impl Node {
                 self.outputs.extend(effects.map(Output::from));
             }
             Input::RecentResults(query, results) => self.complete_stats(query, *results),
-            Input::Post(to, message) => self.send_history_message(&to, message),
+            Input::Post(to, message) => {
+                if let Some(peer) = cx.members().living(&to) {
+                    cx.cluster.send_any_size(peer, &Section::History(message));
+                }
+            }
             Input::ChangeNotice(request, change) => {
                 let wall = cx.wall();
                 let reply = self.notices.write(cx.cluster, (now, wall), change);
@@ -279,16 +264,6 @@ impl Node {
         }
     }
 
-    /// Handles the disk's confirmation of a batch. Its changes may now be shown to readers, and the
-    /// store learns that its records are safe.
-    fn batch_persisted(&mut self, batch: Batch) {
-        self.shared.staging.persisted(batch);
-        if let Some(flush) = self.commits.persisted(batch) {
-            self.shared.cluster.persisted(self.shared.now, flush);
-        }
-    }
-
-    /// Passes a peer's packet to the cluster, which queues its effects for the turn.
     fn packet_received(&mut self, from: SocketAddr, way: Way, bytes: &[u8]) {
         let cx = &mut self.shared.context();
         cx.cluster
@@ -299,15 +274,6 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Sends a message of the uptime history protocol to the member named `to`, if that is alive.
-    fn send_history_message(&mut self, to: &str, message: Vec<u8>) {
-        let cx = &mut self.shared.context();
-        if let Some(peer) = cx.members().living(to) {
-            cx.cluster.send_any_size(peer, &Section::History(message));
-        }
-    }
-
-    /// Handles the result of delivering the notification with the number `id` to its sink.
     fn sink_answered(&mut self, id: u64, answer: alerts::Answer) {
         let cx = &mut self.shared.context();
         self.journal.answered(cx, id, &answer);
@@ -315,8 +281,7 @@ impl Node {
 
         // A failed notification may be the first sign of a lost uplink.
         if let alerts::Answer::Refused(_) = answer {
-            let quick_test = uplink::Input::Glance;
-            self.tell_uplink(quick_test);
+            self.tell_uplink(uplink::Input::Glance);
         }
         self.tell_alerts(alerts::Input::Answered(id, answer));
     }
@@ -354,8 +319,8 @@ impl Node {
     /// Starts no more checks and flushes the pending writes, because the process is about to end.
     fn prepare_for_exit(&mut self) {
         let cx = &mut self.shared.context();
-        // During a full resync from a peer (a *reset*), the store holds its writes back. Finish it
-        // now, so that they reach the disk before the process exits.
+        // During a reset, the store holds its writes back. They must reach the disk before the
+        // exit.
         cx.cluster.store.finish_reset();
         self.journal.stop(cx);
         self.scheduler.stop(cx.now);
@@ -391,8 +356,7 @@ impl Node {
         self.start_owed_check(slot);
     }
 
-    /// Starts a target's next check if it is *owed*: it became due while the previous check was
-    /// running, and had to wait because the checks of a target never overlap.
+    /// Starts a check that became due while the previous one ran, since checks never overlap.
     fn start_owed_check(&mut self, slot: Slot) {
         let cx = &mut self.shared.context();
         if cx.active[slot.index()].is_check_owed
@@ -402,7 +366,6 @@ impl Node {
         }
     }
 
-    /// Passes the result of a regular check to each component that learns from it.
     fn record_check_result(&mut self, probed: Probed) {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
@@ -415,11 +378,9 @@ impl Node {
         // This flag lets `update_warnings` tell a target's first result from the later ones.
         cx.active[slot.index()].had_result = true;
 
-        // If the check failed, estimate when the failure began (its *onset*).
         self.verdicts
             .update_onset(cx, &probed, schedule::previous_due);
 
-        // Count the result. Enough failures or passes in a row change the target's status.
         self.verdicts.count(cx, probed);
     }
 
@@ -448,8 +409,6 @@ impl Node {
         self.with_config_sync(|sync, cx| sync.delete(cx, request, name));
     }
 
-    /// Responds to a query for a target's statistics, now that the agent (the program around the
-    /// node) has supplied the target's recent `results`.
     fn complete_stats(&mut self, query: StatsQuery, results: RecentResults) {
         let slot = query.slot;
 
@@ -473,8 +432,8 @@ impl Node {
         self.outputs.extend(effects.map(Output::from));
     }
 
-    /// Applies a new alerting config (`plan`). The uplink tests are told about the servers of its
-    /// sinks, because a response from one of them proves that this node's network works.
+    /// The uplink tests learn the sinks' servers, because a response from one proves that the
+    /// network works.
     fn configure_alerting(&mut self, plan: Arc<alerts::Plan>) {
         let servers = plan.sinks.iter().flat_map(|sink| {
             sink.servers
@@ -501,8 +460,6 @@ impl Node {
         self.reply(request, reply);
     }
 
-    /// Adds a silence to the journal of incidents if it acknowledges an alert. An acknowledgement is stored
-    /// as a silence whose scope is one alert.
     fn record_if_acknowledgement(&mut self, silence: &alerts::Silence) {
         // An update that ends a silence sets its end to the time of the update, or earlier.
         let is_in_effect = silence.until > silence.updated;
@@ -515,8 +472,7 @@ impl Node {
         }
     }
 
-    /// Handles an operator's request to remove the dead member `name` for good. Ends the member's
-    /// alerts, and deletes its entries in the store. Refuses to remove a live member.
+    /// Removes a dead member for good: ends its alerts, and deletes its entries in the store.
     fn forget_member(&mut self, request: Request, name: &str) {
         if self.shared.members().living(name).is_some() {
             return self.reply(request, Reply::Now(Answer::Alive));
@@ -528,13 +484,16 @@ impl Node {
         // A member that died long ago may be known only from the incident about its absence.
         let was_known = had_incident || !ids.is_empty();
 
-        // The store has room for only a limited number of writers (*origins*), so free the
-        // member's.
+        // The store has room for only a limited number of origins, so free the member's.
         for id in ids {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
         self.delete_yields_and_gaps_of(name);
-        self.delete_fault_warnings_of(name);
+
+        // Fault warnings are stored by name, so they stay if a current member has the same one.
+        if !self.shared.members().knows(name) {
+            self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
+        }
 
         let answer = if was_known {
             Answer::Accepted
@@ -544,8 +503,7 @@ impl Node {
         self.reply(request, Reply::Now(answer));
     }
 
-    /// Forgets the node IDs that the dead member `name` has had, and returns them. A member has
-    /// several IDs if, for example, its disk was replaced.
+    /// Returns the forgotten IDs. A member has several if, for example, its disk was replaced.
     fn forget_node_ids_of(&mut self, name: &str) -> BTreeSet<NodeId> {
         let ids_known_here = self.shared.cluster.forget(self.shared.now, name);
         let ids_known_to_peers = self
@@ -554,14 +512,6 @@ impl Node {
             .into_iter()
             .chain(ids_known_to_peers)
             .collect()
-    }
-
-    /// Deletes a removed member's warnings about its own faults, such as a full disk. Warnings are
-    /// stored by name, so they stay if a current member has the same `name`.
-    fn delete_fault_warnings_of(&mut self, name: &str) {
-        if !self.shared.members().knows(name) {
-            self.with_incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
-        }
     }
 
     /// The next output. Drain until `None` after every [`Node::handle`].
@@ -583,8 +533,7 @@ impl Node {
         }
     }
 
-    /// Shows readers the changes that have reached the disk. Publishes a new view, and then the
-    /// events, config reports and API responses that have waited for those changes.
+    /// Publishes the changes that have reached the disk, and what has waited for them.
     fn publish_view_if_due(&mut self) {
         let now = self.shared.now;
         let staging = &mut self.shared.staging;
@@ -615,20 +564,17 @@ impl Node {
         }
     }
 
-    /// Closes the open batch of changes, and passes any writes in it to the disk.
     fn seal_batch(&mut self) {
         self.complete_open_batch();
 
         let store_version = self.shared.cluster.store.version().unwrap_or_default();
         if let Some((batch, writes)) = self.shared.staging.seal(store_version) {
-            // Remember the batch, to inform the store when its writes are on disk.
             self.commits.sealed(batch);
             self.outputs.push_back(Output::Persist { batch, writes });
         }
     }
 
-    /// Adds what is needed only once per batch: any new description of the cluster, any changed
-    /// status page notices, and the counter that numbers the events.
+    /// Adds what is needed only once per batch.
     fn complete_open_batch(&mut self) {
         let cx = &mut self.shared.context();
         let cluster_view =
@@ -658,8 +604,7 @@ impl Node {
             ..
         } = &self.shared;
 
-        // Find the earliest deadline. This runs after every input, and a closure is faster here
-        // than an iterator chain.
+        // This runs after every input, and a closure is faster here than an iterator chain.
         let mut earliest = self.lifecycle.deadline().min(self.cluster_deadline());
         let mut consider = |due: Option<Time>| earliest = earlier(earliest, due);
         consider(self.scheduler.deadline(*now, clock));
@@ -698,7 +643,6 @@ impl Node {
                 .is_handover_due(self.shared.continuity.last_turn())
     }
 
-    /// The current view.
     #[must_use]
     pub const fn view(&self) -> &Arc<View> {
         self.shared.staging.view()
@@ -771,12 +715,10 @@ impl Node {
         self.shared.cluster.dropped(&self.shared.freshness)
     }
 
-    /// Returns the targets whose status has siblings: concurrent versions that the owner has not
-    /// merged yet.
+    /// The targets whose status has concurrent versions that the owner has not merged yet.
     ///
-    /// A tombstone (the record of a deletion) counts as a version only on the owner. Other nodes
-    /// may keep a tombstone that the owner has already garbage-collected, and that the owner
-    /// therefore cannot overwrite.
+    /// A tombstone counts only on the owner. Other nodes may keep one that the owner has already
+    /// garbage-collected, and therefore cannot overwrite.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
         let has_siblings = |slot: Slot, row: &Row| {
@@ -815,7 +757,6 @@ impl Node {
         Some(self.verdicts.container_watch(row, cluster, *now))
     }
 
-    /// Whether this node owns the slot's target.
     #[must_use]
     pub fn owns(&self, slot: Slot) -> bool {
         self.shared.active[slot.index()].role == Role::Owner
@@ -874,7 +815,6 @@ impl Node {
     }
 }
 
-/// The earlier of two deadlines, of which the second may be unset.
 fn earlier(first: Time, other: Option<Time>) -> Time {
     other.map_or(first, |other| first.min(other))
 }

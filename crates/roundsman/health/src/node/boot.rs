@@ -1,20 +1,9 @@
-//! Boots a node: passes the records from its disk to the components.
-//!
-//! The boot has two steps. `Node::restore` receives the disk's *records*, and `Node::load` receives
-//! the first config file. No check runs in between.
-//!
-//! Most records make up the replicated *store*, whose *entries* all nodes share.
-//!
-//! A *streak* is a run of check results that has not changed a target's status yet. A *transition*
-//! is a change of state. A *revision* is one version of the cluster-wide config. A node *yields* a
-//! target that it cannot check, which passes it to the next node. A *slice* is the number of
-//! targets that one input may process. A node is *sole* if it runs alone and has never been part of
-//! a cluster.
+//! Boots a node in two steps, between which no check runs: `Node::restore` passes the disk's
+//! records to the components, and `Node::load` the first config file.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::Wall;
 use model::definition::phase;
 use model::{Definition, File, Source, Status};
 
@@ -28,7 +17,6 @@ use crate::history::SavedEvents;
 use crate::targets::encoding::SavedStreak;
 
 impl Node {
-    /// Begins the boot by restoring the node's state from the `records` on its disk.
     pub(super) fn restore(&mut self, records: Vec<Record>) {
         let mut saved = Saved::decode(records);
         // A disk without a list of members is new, or has never been in a cluster.
@@ -48,7 +36,10 @@ impl Node {
 
         self.restore_events_and_statuses(saved.log, saved.statuses, is_first_boot);
         self.restore_store();
-        self.restore_config_file_state(standalone_since);
+
+        // If this node founds a cluster, `standalone_since` counts as the cluster's creation, so
+        // that its config is not treated as brand-new.
+        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, standalone_since));
 
         // Define the targets of the config that the cluster shares.
         self.apply_revision();
@@ -56,7 +47,6 @@ impl Node {
         self.restore_alerts(saved.alerts);
     }
 
-    /// Rebuilds the members and the replicated store from their records, taken out of `saved`.
     fn restore_cluster(&mut self, saved: &mut Saved) {
         let (mut cluster, copied_disk_event) = saved.take_cluster(self.config.cluster.clone());
         // No checks run yet that bulk work could delay, so the slice is unlimited.
@@ -69,8 +59,6 @@ impl Node {
         }
     }
 
-    /// Restores the log of events, and each saved status with its streak. Then hands the past
-    /// events to the agent, the program around the node.
     fn restore_events_and_statuses(
         &mut self,
         log: SavedEvents,
@@ -82,13 +70,6 @@ impl Node {
             self.restore_streak(&name, &status, streak);
         }
         self.with_events(|events, cx| events.replay(cx, past_events));
-    }
-
-    /// Restores the checksums that this node last published for its config file, and notes since
-    /// when the node has run standalone. If it founds a cluster, that time counts as the cluster's
-    /// creation, so that its config is not treated as brand-new.
-    fn restore_config_file_state(&mut self, standalone_since: Option<Wall>) {
-        self.with_config_sync(|sync, cx| sync.restore_checksums(cx, standalone_since));
     }
 
     fn remove_record(&mut self, key: Key) {
@@ -105,13 +86,10 @@ impl Node {
         }
     }
 
-    /// Passes the entries of the replicated store to the components, and defines the targets of the API.
     fn restore_store(&mut self) {
         let mut definitions = self.distribute_store_entries();
 
-        // Define the targets in the order in which they are checked, so that consecutive checks
-        // touch adjacent memory. A target's `phase` is the offset of its checks within its
-        // interval.
+        // Define the targets in the order of their checks, so that those touch adjacent memory.
         definitions
             .sort_by_cached_key(|target| (target.interval, phase(&target.name, target.interval)));
         for definition in definitions {
@@ -119,8 +97,7 @@ impl Node {
         }
     }
 
-    /// Passes the store's entries to their components at boot. Returns the definitions that were
-    /// made through the API, for the caller to apply.
+    /// Returns the definitions that were made through the API, for the caller to apply.
     fn distribute_store_entries(&mut self) -> Vec<Arc<Definition>> {
         let entries = self.shared.cluster.store.iter();
         let keys = Vec::from_iter(entries.map(|(key, _)| key.into_owned()));
@@ -129,24 +106,22 @@ impl Node {
         for key in keys {
             match kind_of(&key) {
                 Some(Kind::Definition(Source::Api, name)) => {
-                    definitions.extend(self.api_definition(&name))
+                    let definition = self.with_config_sync(|sync, cx| {
+                        sync.stored_definition(cx, Source::Api, &name)
+                    });
+                    definitions.extend(definition);
                 }
                 Some(Kind::Yield(_, target)) => {
                     self.key_stored(&key);
-                    // If this node passed the target on (*yielded* it) because it could not check
-                    // it, try again: the restart may have fixed the cause.
+                    // The restart may have fixed the cause of the yield.
                     self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, &target));
                 }
-                // Skip statuses. Each status is read later, when its target is added.
+                // Each status is read later, when its target is added.
                 Some(Kind::Status(_)) => {}
                 _ => self.key_stored(&key),
             }
         }
         definitions
-    }
-
-    fn api_definition(&mut self, name: &Arc<str>) -> Option<Arc<Definition>> {
-        self.with_config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
     /// Handles the disk records that a restore has added, each a key and a value.

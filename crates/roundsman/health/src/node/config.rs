@@ -1,4 +1,4 @@
-//! The settings and counters of a node.
+//! The settings of a node.
 
 use base::{Duration, Origin};
 use model::{Calendar, ProbeKinds};
@@ -56,13 +56,11 @@ impl Default for Config {
     }
 }
 
-/// An invalid [`Config`].
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ConfigError {
     /// No check could ever start.
     #[error("in_flight_max is 0; raise the process's file descriptor limit")]
     NoCapacity,
-    /// The cluster settings are invalid.
     #[error("{0}")]
     Cluster(#[from] ClusterError),
 }

@@ -1,26 +1,8 @@
 //! Calls the components, and routes their effects.
 //!
-//! Components do not call each other. Each queues *effects*, which this file turns into outputs of
-//! the node or into calls of other components. A call such as `self.with_verdicts(|verdicts, cx|
-//! ...)` runs the closure on that component, and then applies the effects that it has queued. For
-//! example, `verdicts` queues `CheckSoon`, and this file passes that request to the scheduler.
-//!
-//! Terms:
-//!
-//! - The *agent* is the program around the node. It executes the outputs: `Output::Define` makes it
-//!   prepare a target's probe, and `Output::Undefine` makes it drop the probe.
-//! - A *slot* is a target's index on this node. A target's *owner* is the node that checks it.
-//! - `staging.open` is the next *batch* of changes for the disk. Readers see them once they are on
-//!   it.
-//! - A *streak* is a run of check results that has not changed the status yet. A target's
-//!   *counters* count it.
-//! - A *gap* is a time in which no node can check a target.
-//! - A target with `from.each` has a hidden *per-zone check* for each zone. Its *overall* state is
-//!   computed from theirs.
-//! - A *job* is a program that sends heartbeats to a `push` target.
-//! - The *journal* is the stored record of past and open incidents.
-//! - *Orphans* are store entries that no target needs any more.
-//! - A `Defect` is a bug that tests inject, to prove that they would catch it.
+//! Components do not call each other. A call such as `self.with_verdicts(...)` runs a closure on
+//! the component, and then turns its queued effects into outputs or into calls of other components.
+//! `self.apply_effects()` applies those of `verdicts` and `incidents` after a direct call.
 
 use std::sync::Arc;
 
@@ -74,7 +56,6 @@ impl Node {
         }
     }
 
-    /// Does what `verdicts` has requested. [`verdicts::Effect`] describes each request.
     fn apply_verdict_effect(&mut self, effect: verdicts::Effect) {
         use verdicts::Effect;
         match effect {
@@ -116,7 +97,6 @@ impl Node {
                 let cx = &self.shared.context();
                 self.incidents.holds.check_failed(cx, slot);
             }
-            // A *gap* is a time in which no node can check a target. Review the affected incidents.
             Effect::GapChanged(slot) => self.incidents.queue_for_examination(slot),
             Effect::AllGapsChanged => {
                 let rows = self.shared.targets.rows().iter();
@@ -134,12 +114,10 @@ impl Node {
         }
     }
 
-    /// Does what `incidents` has requested. [`incidents::Effect`] describes each request.
     fn apply_incident_effect(&mut self, effect: incidents::Effect) {
         use incidents::Effect;
         match effect {
             Effect::Send(mut message) => {
-                // If the alert is about a time without checks (a *gap*), fill in the gap's times.
                 self.journal.date_gaps(&self.shared.context(), &mut message);
                 // The journal keeps the message until the sink responds.
                 self.journal.sending(&message);
@@ -165,9 +143,6 @@ impl Node {
         }
     }
 
-    /// Updates the *holds*, and applies their effects. A hold makes an alert wait for a new
-    /// failure. For example, after maintenance until 10:00, a failure from 09:59 sends no alert.
-    ///
     /// `reviews_all_holds` is set once a second, to examine the existing holds too.
     pub(super) fn update_holds(&mut self, reviews_all_holds: bool) {
         use incidents::holds::Effect;
@@ -180,7 +155,6 @@ impl Node {
                 Effect::Changed(slot) => self.incidents.queue_for_examination(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
                 Effect::SetResumed(slot, end) => self.set_resumed_if_owner(slot, end),
-                // A maintenance window of a job has ended. The job is `unknown` until its next run.
                 Effect::DiscountJobFailure(slot, end) => {
                     self.with_heartbeats(|heartbeats, cx| heartbeats.discount_failure(cx, slot));
                     self.with_verdicts(|verdicts, cx| verdicts.discount_job_failure(cx, slot, end));
@@ -189,10 +163,6 @@ impl Node {
         }
     }
 
-    /// Tells the other nodes that this node has acted on the `end` of a silence, a maintenance
-    /// window or a dependency's outage, by writing `end` to the target's status. `None` clears that
-    /// field.
-    ///
     /// Does nothing if the target has meanwhile been deleted or handed over.
     fn set_resumed_if_owner(&mut self, slot: Slot, end: Option<Wall>) {
         if self.owns(slot) {
@@ -200,11 +170,9 @@ impl Node {
         }
     }
 
-    /// Does what `config_sync` has requested. [`config::Effect`] describes each request.
     fn apply_config_effects(&mut self) {
         use config::Effect;
 
-        // Tell the cluster whether a new revision of the config is still being applied.
         self.shared.cluster.revision = self.config_sync.files().state();
 
         // Apply the other components' effects now, while their slots are valid. The loop below may
@@ -236,8 +204,7 @@ impl Node {
         }
     }
 
-    /// Finishes the load of a config file on a node that never had peers. If this deletes the
-    /// statuses of targets that no longer exist, ends their outages. Then ends the boot.
+    /// Finishes the load of a config file on a node that never had peers, and ends the boot.
     /// `has_targets` is whether the file has a `targets` key.
     fn file_applied(&mut self, has_targets: bool) {
         let cx = &mut self.shared.context();
@@ -250,7 +217,6 @@ impl Node {
         self.end_boot();
     }
 
-    /// Does what the scheduler has requested. [`schedule::Effect`] describes each request.
     pub(super) fn apply_scheduler_effects(&mut self) {
         use schedule::Effect;
         while let Some(effect) = self.scheduler.poll() {
@@ -268,34 +234,29 @@ impl Node {
         }
     }
 
-    /// Drops the state of a target that this node no longer checks.
     fn stopped_checking(&mut self, slot: Slot) {
         self.verdicts.drop_vote_round(slot);
         self.verdicts.stop_checking(slot);
         self.journal.forget(slot);
 
-        // Tell the agent to drop the prepared probe. If the probe is running for another node's vote, it is
-        // dropped when that run ends.
+        // A probe that is running for another node's vote is dropped when that run ends.
         if !self.verdicts.has_extra_probe(slot) {
             self.outputs.push_back(Output::Undefine(slot));
         }
     }
 
-    /// Brings a target's status up to date when this node becomes its owner, because the previous
-    /// owner may have left work undone.
+    /// The previous owner may have left work undone.
     fn take_over_target(&mut self, slot: Slot) {
         self.sync_status_with_pause(slot);
 
         // Merge any statuses that two nodes wrote concurrently, for example during a partition.
         self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
 
-        // If the target is checked separately from each zone, recompute its overall status.
         self.verdicts.queue_overall_update(slot);
 
         self.inject_takeover_defects(slot);
     }
 
-    /// Writes a wrong state after a takeover, if a test has injected such a bug.
     fn inject_takeover_defects(&mut self, slot: Slot) {
         let active = &self.shared.active[slot.index()];
         let defect = self.shared.defect;
@@ -306,8 +267,6 @@ impl Node {
         }
     }
 
-    /// Does what `heartbeats`, the component for `push` targets, has requested. [`heartbeats::Effect`]
-    /// describes each request.
     fn apply_heartbeat_effects(&mut self) {
         use heartbeats::Effect;
         while let Some(effect) = self.heartbeats.poll() {
@@ -343,8 +302,7 @@ impl Node {
         }
     }
 
-    /// Starts a check by asking the agent to run its probe. A `push` target has no probe: the node evaluates
-    /// the target's heartbeats itself, and passes the outcome to the agent.
+    /// A `push` target has no probe: the node evaluates its heartbeats, and passes the outcome on.
     pub(super) fn start_probe(&mut self, check: Check) {
         let cx = &mut self.shared.context();
         let has_sinks = self.incidents.has_sinks();
@@ -371,7 +329,6 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.declare(cx, slot, to, reason, detail));
     }
 
-    /// Like [`Self::declare`], for a state that needs neither a reason nor a detail text.
     pub(super) fn declare_without_reason(&mut self, slot: Slot, to: State) {
         self.declare(slot, to, Reason::None, None);
     }

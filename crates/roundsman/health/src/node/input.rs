@@ -23,7 +23,6 @@ use crate::history::journal::RecordId;
 use crate::targets::{Pause, Selector};
 use crate::view::{Diff, View};
 
-/// An event that a node handles.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// The records on the disk at boot; empty on a new disk. Sent once, before any other input. `WallClock`
@@ -31,21 +30,16 @@ pub enum Input {
     Restored(Vec<Record>),
     /// The machine's wall clock. Sent at boot and then every second.
     WallClock(Wall),
-    /// The config file was read.
     Load(File),
     /// The IDs of the config items, such as sinks, that this node cannot use for lack of a secret or file.
     Unusable(BTreeSet<u64>),
-    /// Define a target through the API.
     Put(Request, Arc<Definition>),
     /// Delete a target that was created through the API.
     Delete(Request, Arc<str>),
     /// Store a config item that was created through the API, such as a sink; `None` deletes it.
     Item(Request, ItemId, Option<Arc<ApiItem>>),
-    /// Pause the selected targets.
     Pause(Request, Vec<Selector>, Box<Pause>),
-    /// End the pauses of the selected targets.
     Resume(Request, Vec<Selector>),
-    /// A probe has finished.
     Probed(Probed),
     /// A decrypted packet from another node. For a stream, the address is the peer's cluster
     /// address, not the connection's source port.
@@ -73,7 +67,6 @@ pub enum Input {
     RecentResults(StatsQuery, Box<RecentResults>),
     /// Send a message of the uptime history protocol to the node with this name.
     Post(Arc<str>, Vec<u8>),
-    /// Post, change or delete an incident notice.
     ChangeNotice(Request, crate::view::notice::Change),
     /// The alerting config; sent after the first load, and when it changes.
     Alerting(Arc<Plan>),
@@ -122,7 +115,7 @@ impl Input {
         texts.into_iter().flatten().for_each(model::text::bound);
     }
 
-    /// Whether this input is a request, which means that an operator or a client waits for a response.
+    /// Whether an operator or a client waits for a response.
     pub(crate) const fn is_request(&self) -> bool {
         matches!(
             self,
@@ -154,13 +147,10 @@ pub enum Output {
     Judged(Slot, CheckResult),
     /// Prepare the probe of this slot's target.
     Define(Slot, Arc<Definition>, Source),
-    /// Drop this slot's probe.
     Undefine(Slot),
     /// Commit these writes, and then send [`Input::Persisted`].
     Persist {
-        /// The batch's number.
         batch: Batch,
-        /// The writes, in order.
         writes: Vec<Write>,
     },
     /// The response to an API request. Any change that the request made is on disk.
@@ -179,8 +169,8 @@ pub enum Output {
     Section(Arc<str>, Option<Arc<Section>>),
     /// The current value of a config item that was created through the API; `None` if it was deleted.
     Item(ItemId, Option<Arc<ApiItem>>),
-    /// A record of the journal, as a buffer and its offset in it; `None` if the record was deleted. Pass
-    /// it to [`Journal::set`](crate::history::journal::Journal::set).
+    /// A record of the journal, as a buffer and its offset in it; `None` if the record was deleted.
+    /// Pass it to `Journal::set`.
     Journal(RecordId, Option<(Arc<[u8]>, usize)>),
     /// A target changed its state, and the change is on disk.
     Event(Event),
@@ -189,11 +179,9 @@ pub enum Output {
     ZoneEvent(Event),
     /// The combined result of a target that is checked from each zone. Treat it like a check result.
     Overall(Slot, CheckResult),
-    /// Publish this view to readers.
     View(Arc<View>),
     /// Send this packet to another node. Failure to open a stream is not an error.
     Send(SocketAddr, Way, Vec<u8>),
-    /// Write this event to the log.
     Log(Box<LogEvent>),
     /// Notify a sink, and return the result with [`Input::Alerted`].
     Alert(Box<Message>),

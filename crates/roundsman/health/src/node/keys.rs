@@ -12,7 +12,6 @@ use crate::config::ItemId;
 use crate::history::journal::RecordId;
 use crate::targets::Selector;
 
-/// A parsed store key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Definition(Source, Arc<str>),
@@ -26,9 +25,9 @@ pub(crate) enum Kind {
     /// The checksums of the given node's config file, as it last read the file.
     FileChecksums(NodeId),
     Pause(Selector),
-    /// A yield, with which a node passes on a target that it cannot check: (node name, target name).
+    /// (node name, target name).
     Yield(Arc<str>, Arc<str>),
-    /// The origins, or writer IDs, under which the given node has written to the store.
+    /// The origins under which the given node has written to the store.
     Origins(NodeId),
     /// The request to retire the origins of a forgotten node.
     Retirement(NodeId),
@@ -63,11 +62,8 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
     }
 }
 
-/// Parses what follows the first byte in the key of a notice's update: the update's ID, and then
-/// the notice's ID.
-///
-/// The first byte is `I` instead of `i` if the notice is for named status pages, so that older
-/// releases do not show the notice.
+/// Parses the update's ID, and then the notice's. The key's first byte is `I` instead of `i` if the
+/// notice is for named status pages, so that older releases do not show it.
 fn parse_notice_update(rest: &[u8]) -> Option<Kind> {
     let (update_id, notice_id) = rest.split_first_chunk()?;
     let notice_id = std::str::from_utf8(notice_id).ok()?;
@@ -77,15 +73,14 @@ fn parse_notice_update(rest: &[u8]) -> Option<Kind> {
     ))
 }
 
-/// Parses what follows the first byte in the key of a piece of a config section: the section's
-/// hash, and then the piece's index.
+/// Parses the section's hash, and then the piece's index.
 fn parse_chunk(rest: &[u8]) -> Option<Kind> {
     let (section_hash, index) = rest.split_first_chunk()?;
     let index = u16::from_be_bytes(index.try_into().ok()?);
     Some(Kind::Chunk(u64::from_be_bytes(*section_hash), index))
 }
 
-/// Parses what follows the first byte in the key of a config item: `section\0name`.
+/// Parses `section\0name`.
 fn parse_item(rest: &[u8]) -> Option<Kind> {
     let (section, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
     let section = section.into();
@@ -93,8 +88,7 @@ fn parse_item(rest: &[u8]) -> Option<Kind> {
     Some(Kind::Item(ItemId { section, name }))
 }
 
-/// Parses what follows the first byte in the key with which a node passes on (*yields*) a target:
-/// `node\0target`.
+/// Parses `node\0target`.
 fn parse_yield(rest: &[u8]) -> Option<Kind> {
     let (node, target) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
     Some(Kind::Yield(node.into(), target.into()))

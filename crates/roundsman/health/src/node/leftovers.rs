@@ -1,14 +1,7 @@
-//! The component that finds the nodes that are gone but still have entries in the store or in
-//! memory: their *leftovers*.
+//! Deletes the entries of nodes that are gone.
 //!
-//! The cleanup that follows the removal of a member depends on one node, which may be restarting at
-//! the time. So every node also sweeps for leftovers, each after a different delay.
-//!
-//! Some entries are stored under a node's name: the targets that it has *yielded* because it could
-//! not check them, the times at which targets went unchecked (*gaps*), and its *announcements* of
-//! its notification sinks and of being cut off from its targets. Others are stored under its ID:
-//! the checksums of its config file, and its *origins*, the IDs under which it has written to the
-//! store.
+//! The cleanup after the removal of a member depends on one node, which may be restarting at the
+//! time. So every node also sweeps for leftovers, each after a different delay.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +17,7 @@ use crate::timing::{LEFTOVERS_KEPT, LEFTOVERS_TURN};
 /// How long the entries under an unknown node ID are kept. Peers remember a member that has left for a day,
 /// and deleting its entries would make them forget it.
 const ID_KEPT: Duration = Duration::from_hours(25);
-/// How much longer a node waits with a deletion than the member whose name sorts just before its
-/// own.
+/// How much longer a node waits than the member whose name sorts just before its own.
 const DELAY_PER_RANK: Duration = LEFTOVERS_TURN;
 /// All nodes from this rank on wait equally long, which limits the delay in a large cluster.
 const RANK_MAX: u32 = 15;
@@ -62,7 +54,6 @@ impl Expiry {
 }
 
 impl Leftovers {
-    /// Notes a key that has changed in the store.
     pub(super) fn stored(&mut self, kind: &Kind) {
         match kind {
             Kind::Yield(node, _)
@@ -77,8 +68,7 @@ impl Leftovers {
     }
 }
 
-/// Updates since when each node has been gone. Then removes and returns the nodes that have been
-/// gone for as long as `expiry` requires.
+/// Updates since when each node has been gone, and removes and returns those that have expired.
 fn take_expired<K: Ord>(
     gone_since_by_node: &mut BTreeMap<K, Option<Time>>,
     now: Time,
@@ -107,7 +97,6 @@ impl Node {
     pub(super) fn sweep_leftovers(&mut self) {
         let now = self.shared.now;
 
-        // Entries are stored under a name or under a node ID, and the two kinds expire separately.
         let name_expiry = self.leftover_expiry(LEFTOVERS_KEPT);
         let id_expiry = self.leftover_expiry(ID_KEPT);
 
@@ -123,14 +112,11 @@ impl Node {
         }
     }
 
-    /// Decides how long a node or sink must have been gone before this node deletes its entries.
-    /// The wait is at least `kept_for`.
     fn leftover_expiry(&self, kept_for: Duration) -> Expiry {
         let now = self.shared.now;
         let cluster = &self.shared.cluster;
 
-        // Members wait in the order of their names (their *rank*), so that usually only one
-        // deletes.
+        // Members wait in the order of their names, so that usually only one deletes.
         let delay = DELAY_PER_RANK * cluster.rank().min(RANK_MAX);
 
         // Delete nothing while this node's knowledge may be incomplete. For example, a node that
@@ -143,8 +129,6 @@ impl Node {
         }
     }
 
-    /// Deletes what is stored under the node names that belong to no member any more. `expiry` says
-    /// how long a name must have been gone.
     fn sweep_entries_by_node_name(&mut self, expiry: Expiry) {
         // Also track the names that `assignments` keeps in memory, so that they are released too.
         let names = &mut self.leftovers.names;
@@ -161,8 +145,6 @@ impl Node {
         }
     }
 
-    /// Deletes what is stored under the node IDs that belong to no member any more.
-    /// `normal_expiry` says how long an ID must have been gone.
     fn sweep_entries_by_node_id(&mut self, normal_expiry: Expiry) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
@@ -182,8 +164,6 @@ impl Node {
     }
 }
 
-/// Cleans up after the node `id`, which is gone: requests the retirement of its origins, deletes
-/// the checksums of its config file, and forgets which IDs it had before this one.
 fn delete_leftovers_of_id(cluster: &mut Cluster, now: Time, id: NodeId) {
     origins::request_retirement(cluster, now, id);
 
@@ -192,6 +172,5 @@ fn delete_leftovers_of_id(cluster: &mut Cluster, now: Time, id: NodeId) {
         cluster.write(now, file_checksums_key, None);
     }
 
-    // An empty list replaces the IDs that the node had before.
     cluster.set_former_ids(id, Vec::new());
 }

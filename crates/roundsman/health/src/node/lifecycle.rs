@@ -1,10 +1,7 @@
-//! The component that tracks the node's start, its once-a-second housekeeping and its exit from a
-//! cluster.
+//! Tracks the node's start, its housekeeping and its exit from a cluster.
 //!
-//! A node that leaves first *drains*, which *hands over* its targets: other nodes become their
-//! owners, while it keeps checking them for a while, so that no check is missed. Its peers take over
-//! its sinks as soon as they learn of the drain. The node therefore announces the drain only once
-//! its alerts are *settled*: the peers know the result of each of its deliveries.
+//! A node that leaves first drains. Its peers take over its sinks as soon as they learn of that, so
+//! it announces the drain only once they know the result of each of its deliveries.
 
 use base::{Duration, Time};
 
@@ -17,7 +14,6 @@ const LEAVING_EVERY: Duration = Duration::from_millis(100);
 /// How long a leaving node waits for a member that could take its targets.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The result of the start, and the timers for the housekeeping and for leaving the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Lifecycle {
     is_restored: bool,
@@ -28,7 +24,6 @@ pub(crate) struct Lifecycle {
     leaving: Option<Leaving>,
 }
 
-/// An exit from the cluster that is in progress.
 #[derive(Clone, Copy, Debug)]
 struct Leaving {
     since: Time,
@@ -55,7 +50,6 @@ impl Lifecycle {
         self.unreadable
     }
 
-    /// When the next housekeeping run is due.
     pub(crate) const fn deadline(&self) -> Time {
         self.housekeeping_at
     }
@@ -100,7 +94,6 @@ impl Lifecycle {
             return;
         };
 
-        // Have the housekeeping call this function again soon.
         self.housekeeping_at = cx.now + LEAVING_EVERY;
 
         let is_only_live_member = cx.members().membership.living() <= 1;

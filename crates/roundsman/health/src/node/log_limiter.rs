@@ -1,10 +1,5 @@
-//! The component that limits the log events that come in bursts, and summarizes changes of
-//! ownership.
-//!
-//! When a node fails, thousands of targets may get a new *owner*, the node that checks them.
-//! Instead of a line for each, the log gets one line per second for each kind of move. A node
-//! *yields* a target that it cannot check, and is *draining* while it hands all its targets to
-//! other nodes.
+//! Limits the log events that come in bursts, and sums up changes of ownership. When a node fails,
+//! thousands of targets may move, so the log gets one line per second for each kind of [`Move`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +25,6 @@ struct Move {
     why: &'static str,
 }
 
-/// The targets that have made one kind of [`Move`].
 #[derive(Debug, Default)]
 struct MovedTargets {
     count: usize,
@@ -97,8 +91,7 @@ impl LogLimiter {
         }
     }
 
-    /// Resets the counts, and returns the log events that sum up the past second: one for each kind of moved
-    /// targets, and one for the events that the rate limit has suppressed.
+    /// Resets the counts, and sums up the past second's moves and suppressed events.
     pub(crate) fn flush(&mut self) -> impl Iterator<Item = LogEvent> + use<> {
         let Self { events, moved } = std::mem::take(self);
         let moves = moved.into_iter().map(|(kind, targets)| LogEvent::Moved {

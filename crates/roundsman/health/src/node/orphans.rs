@@ -1,15 +1,5 @@
-//! The component that deletes the statuses, heartbeats and warnings of removed targets, so that a
-//! later target of the same name does not inherit them.
-//!
-//! Normally a target's *owner*, the node that checks it, deletes these store entries with the
-//! target. This module covers the other cases, for example a target that was removed while its
-//! owner was stopped. The entries that remain are *orphans*.
-//!
-//! An entry without a definition is not always an orphan, because a peer may send a status before
-//! the target's definition. So a node in a cluster notes when it first saw such an entry, and
-//! deletes it only if the name is still undefined after [`ORPHAN_TTL`]. Only one node does that
-//! (`may_sweep`): the one whose name sorts first, and only while it knows all targets. A node that
-//! never had peers (`is_sole`) deletes orphans as soon as it has loaded a config file with targets.
+//! Deletes the statuses, heartbeats and warnings of removed targets, so that a later target of the
+//! same name does not inherit them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,7 +17,12 @@ use crate::timing::LEFTOVERS_KEPT;
 /// How long the store entries of an undefined target are kept, in case a peer sends its definition later.
 const ORPHAN_TTL: Duration = Duration::from_secs(60);
 
-/// Tracks the store entries that belong to no target, until they are deleted.
+/// Tracks the *orphans*: store entries that belong to no target. The owner normally deletes them
+/// with the target, but may have been stopped then.
+///
+/// A peer may send a status before its definition, so a name must stay undefined for
+/// [`ORPHAN_TTL`]. Only one node then deletes its entries (`may_sweep`). A node that never had
+/// peers does so as soon as it has loaded a config file with targets.
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
     /// For each status whose target is undefined, the time since which the definition has been missing.
@@ -101,8 +96,7 @@ impl Orphans {
 
         let names = Self::undefined_names(cx);
         if !has_targets_key {
-            // The file may have been truncated by accident, so keep the statuses until the next
-            // file.
+            // The file may have been truncated by accident, so keep the statuses until the next.
             self.statuses_awaiting_file = names.len();
             return Vec::new();
         }
@@ -117,8 +111,7 @@ impl Orphans {
         deleted
     }
 
-    /// Deletes the statuses whose targets have been undefined for [`ORPHAN_TTL`]. Returns each
-    /// deleted status with its target's name and the time since which the target has been
+    /// Deletes the expired statuses, and returns each with the time since which its target is
     /// undefined.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
         // Every node tracks the statuses, but only one node of the cluster may delete them.
@@ -181,8 +174,7 @@ fn stored_status(cx: &Context<'_>, name: &str) -> Option<Status> {
     entry.map(|entry| entry.status)
 }
 
-/// Starts the timer of `name` if it is an orphan and has none yet, or cancels it if it is no
-/// orphan.
+/// Starts or cancels the timer of `name`. A running timer is not restarted.
 fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_orphan: bool) {
     if is_orphan {
         names.entry(Arc::clone(name)).or_insert(now);
@@ -191,8 +183,7 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
     }
 }
 
-/// Returns the keys of the store entries that the target `name` no longer needs. For example, a
-/// deleted target needs no warnings.
+/// The keys of the store entries that the target `name` no longer needs.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
     heartbeats: &Heartbeats,
@@ -202,12 +193,10 @@ pub(crate) fn unneeded(
     let slot = cx.slot_of(name);
     let mut keys = Vec::new();
 
-    // Only a `push` target needs heartbeats.
     if !slot.is_some_and(|slot| heartbeats.is_push(slot)) {
         keys.extend(heartbeats.keys_of(cx, name));
     }
 
-    // Warnings, and the remembered state of a container, are needed while the target exists.
     let target_exists = slot.is_some();
     if target_exists {
         return keys;

@@ -1,7 +1,4 @@
 //! Decodes the records that a node reads from its disk at boot.
-//!
-//! A *streak* is a run of check results that has not changed a target's status yet. The *members*
-//! are this node's ID and the peers that it remembers ([`Known`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +10,6 @@ use crate::cluster::{Cluster, ClusterConfig, Key, Known, LogEvent, Record, statu
 use crate::history::SavedEvents;
 use crate::targets::encoding::{self, SavedStreak};
 
-/// The decoded records from the disk, by kind.
 #[derive(Debug, Default)]
 pub(crate) struct Saved {
     pub(crate) members: Option<Known>,
@@ -53,8 +49,6 @@ impl Saved {
             Key::Origin => self.log.counter = Some(encoding::decode_version(&value).ok()?.0),
             Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
-                // The record holds a status, followed by the run of results since then (the
-                // *streak*).
                 let (status, counters) = encoding::decode_status(&value).ok()?;
                 let streak = SavedStreak::decode(&value, counters);
                 self.statuses.insert(name, (status, streak));
@@ -71,7 +65,6 @@ impl Saved {
         &mut self,
         mut config: ClusterConfig,
     ) -> (Cluster, Option<LogEvent>) {
-        // A new disk has no members, so the node starts with a fresh ID and no peers.
         let mut known = self
             .members
             .take()

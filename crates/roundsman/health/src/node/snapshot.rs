@@ -1,13 +1,5 @@
-//! The component that limits how often views are published, and rebuilds their [`ClusterView`] (the
-//! *snapshot*) a few times a second while the cluster changes.
-//!
-//! A *view* is the immutable copy of the node's state that readers such as the API see. Its
-//! [`ClusterView`] lists the members, the store's writes that the view includes, and the
-//! watermarks. Building either for every change would cost too much, so both have a timer.
-//!
-//! A *watermark* is a time since which an *owner*, the node that checks a target, has checked all
-//! its targets of one interval. Readers compute from it how fresh a status is. An owner has one
-//! watermark for each interval and each [`Basis`], which says what the watermark guarantees.
+//! Limits how often views are published, and how often their [`ClusterView`] is rebuilt, because
+//! building either for every change would cost too much.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,7 +19,6 @@ const REBUILD_EVERY: Duration = Duration::from_millis(200);
 /// takes longer with more targets.
 const VIEW_PER_ROW: Duration = Duration::from_nanos(200);
 
-/// The timers for publishing views and rebuilding the [`ClusterView`], and cached parts of the last rebuild.
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     view_every: Duration,
@@ -42,8 +33,7 @@ pub(crate) struct Snapshot {
     /// The newest watermark for each (index of the owner's name, interval, basis), with the ID of
     /// the node that sent it.
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
-    /// The value of `Store::growths` at the last `rebuild_if_due`. That counter rises whenever the
-    /// set of the store's writes on disk grows.
+    /// `Store::growths` at the last `rebuild_if_due`. It rises whenever more writes are on disk.
     growths: u64,
     /// The cached result of `visible_writes`.
     cached_writes: Arc<store::Vector>,
@@ -82,13 +72,11 @@ impl Snapshot {
         }
     }
 
-    /// When the next view is due.
     pub(crate) fn view_deadline(&self, staging: &Staging) -> Option<Time> {
         staging.is_ready().then_some(self.view_at)
     }
 
-    /// Whether to publish a view now: changes are ready, and the timer has expired. The timer is
-    /// ignored while an API response is waiting.
+    /// The timer is ignored while an API response is waiting.
     pub(crate) fn is_view_due(&self, now: Time, staging: &Staging) -> bool {
         staging.is_ready() && (now >= self.view_at || staging.is_awaited())
     }
@@ -99,7 +87,6 @@ impl Snapshot {
         self.view_at = now + self.view_every.max(VIEW_PER_ROW * rows);
     }
 
-    /// When the [`ClusterView`] must be rebuilt next.
     pub(crate) fn deadline(&self) -> Option<Time> {
         self.needs_rebuild.then_some(self.rebuild_at)
     }
@@ -114,7 +101,6 @@ impl Snapshot {
             return Arc::new(wrong_vector);
         }
 
-        // `growths` rises whenever more writes are on disk, and `claimed` lists those writes.
         if self.growths_when_cached != store.growths() {
             self.growths_when_cached = store.growths();
             self.cached_writes = Arc::new(store.claimed());
@@ -122,14 +108,10 @@ impl Snapshot {
         Arc::clone(&self.cached_writes)
     }
 
-    /// Updates the cached members and *watermarks* for the next [`ClusterView`]. A watermark tells
-    /// readers how recently an owner has checked its targets.
     fn refresh_members_and_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
 
-        // Collect the watermarks to cache: all after a change of members, or else only the new
-        // ones.
         let mut updates = Vec::new();
         let have_members_changed = std::mem::take(&mut self.are_members_old);
         if have_members_changed {
@@ -156,8 +138,6 @@ impl Snapshot {
         }
     }
 
-    /// Caches a *watermark*, which tells readers how recently `owner` has checked its targets.
-    ///
     /// A node that returns with a new ID has watermarks from two IDs under one name, and the later
     /// watermark wins. The watermarks of a single ID arrive in order, so their times are not
     /// compared.
@@ -179,7 +159,6 @@ impl Snapshot {
         }
     }
 
-    /// Requests a new [`ClusterView`], because something in it has changed.
     pub(crate) const fn invalidate(&mut self) {
         self.needs_rebuild = true;
     }

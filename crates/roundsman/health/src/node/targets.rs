@@ -1,25 +1,8 @@
-//! Passes each change of a target's definition to the components.
+//! Passes each change of a target's definition to the components. Start reading at
+//! `Node::set_or_remove_definition`.
 //!
-//! The config file and the API can both define a name. The definition in effect is the [`Winner`],
-//! and its *source* is where it comes from. Start reading at `Node::set_or_remove_definition`.
-//! `targets/removal.rs` removes targets, and `targets/statuses.rs` applies statuses and pauses.
-//!
-//! A target's *slot* is its index on this node. Its *row* holds its definition and status. To save
-//! memory, the row does not copy their bytes, but shares the store's allocations. While none of the
-//! zones that may check a target has a live node, its row is overridden with one that shows
-//! `unknown` (`zones.rs`). The override is removed before the real row changes.
-//!
-//! Other terms:
-//!
-//! - A target's *owner* checks it, and its *standbys* would take over. This node's *role* says
-//!   whether it checks the target, and why. `Output::Define` makes the *agent*, the program around
-//!   the node, prepare the target's probe.
-//! - A *job* is a program that sends heartbeats to a `push` target.
-//! - A node *yields* a target that it cannot check, which passes it to the next node.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
-//!   tells the peers that their statuses are fresh. The owner's *round* tracks the checks that the
-//!   next watermark waits for. A *checksum* of the owner's targets lets a peer verify that both
-//!   mean the same targets and statuses.
+//! To save memory, a [`Row`] shares the store's allocations. If it is overridden as `unknown`
+//! (`targets/zones.rs`), the override is removed before the real row changes.
 
 mod removal;
 mod statuses;
@@ -41,13 +24,11 @@ const fn provenance(winner: &Winner) -> (Source, bool) {
     (winner.source, winner.shadowed)
 }
 
-/// Whether there is a definition, and it selects the zones from which its target is checked.
 fn selects_zones(definition: Option<&Definition>) -> bool {
     definition.is_some_and(|definition| definition.from.is_some())
 }
 
 impl Node {
-    /// Sets the definition that `source` has for the target `name`.
     pub(super) fn set_definition(
         &mut self,
         name: &Arc<str>,
@@ -57,15 +38,12 @@ impl Node {
         self.set_or_remove_definition(name, source, Some(definition));
     }
 
-    /// Removes the definition that `source` has for the target `name`.
     fn remove_definition(&mut self, name: &Arc<str>, source: Source) {
         self.set_or_remove_definition(name, source, None);
     }
 
     /// Sets the definition that `source` has for a target, or removes it if `definition` is `None`.
-    ///
-    /// Both the config file and the API can define a name. The target follows the definition that
-    /// takes precedence, the *winner*, and is removed if there is none.
+    /// The target follows the [`Winner`], and is removed if there is none.
     pub(super) fn set_or_remove_definition(
         &mut self,
         name: &Arc<str>,
@@ -81,7 +59,6 @@ impl Node {
         }
     }
 
-    /// Adds, changes or removes a target, and cleans up the store entries that it no longer needs.
     fn change_target(
         &mut self,
         slot: Slot,
@@ -101,25 +78,7 @@ impl Node {
         self.heartbeats.define(slot, new_definition);
         self.incidents.definition_changed(slot, new_definition);
         self.prepare_for_new_definition(slot, name, old_definition, new_definition);
-        self.apply_winner(slot, old_winner, new_winner, is_standby_of_job);
-        self.clean_up_orphans(name, is_responsible_for_cleanup);
-
-        // Add or remove the hidden checks of a target that is checked separately from each zone.
-        if involves_zones {
-            self.define_zone_checks(slot);
-        }
-    }
-
-    /// Adds, updates or removes a target whose definition in effect (the *winner*) has changed from
-    /// `old` to `new`. At least one of the two must exist.
-    fn apply_winner(
-        &mut self,
-        slot: Slot,
-        old: Option<Winner>,
-        new: Option<Winner>,
-        is_standby_of_job: bool,
-    ) {
-        match (old, new) {
+        match (old_winner, new_winner) {
             (None, Some(new)) => self.add_target(slot, &new),
             (Some(old), Some(new)) if old.definition == new.definition => {
                 self.refresh_equal_definition(slot, &old, new)
@@ -127,12 +86,14 @@ impl Node {
             (Some(old), Some(new)) => self.redefine(slot, &old, new),
             (_, None) => self.remove_target(slot, is_standby_of_job),
         }
+        self.clean_up_orphans(name, is_responsible_for_cleanup);
+
+        if involves_zones {
+            self.define_zone_checks(slot);
+        }
     }
 
-    /// Prepares a target for a new definition: restores its real row if that is overridden as
-    /// `unknown`, and applies any change of the zones from which the target is checked.
-    ///
-    /// `old` is `None` for a new target, and `new` is `None` for a target that is being removed.
+    /// `old` is `None` for a new target, and `new` for one that is being removed.
     fn prepare_for_new_definition(
         &mut self,
         slot: Slot,
@@ -192,20 +153,16 @@ impl Node {
         self.with_verdicts(|verdicts, cx| verdicts.queue_overall_update_of(cx, slot));
     }
 
-    /// Creates the row of a new target, emits the events of any status that it already has, and
-    /// assigns its owner.
     fn add_target(&mut self, slot: Slot, winner: &Winner) {
         let name = &winner.definition.name;
         let row = self.build_initial_row(slot, winner);
 
-        // While the target was undefined, the transitions of its status could not be emitted as
-        // events. Emit them now.
+        // While the target was undefined, its transitions could not be emitted as events.
         self.with_events(|events, cx| events.emit_early_transitions(cx, name, &row));
         self.put_row(row);
         self.assign_owner(slot, name);
     }
 
-    /// Builds the row of a new target, with any status that the target already has.
     fn build_initial_row(&mut self, slot: Slot, winner: &Winner) -> Row {
         let name = &winner.definition.name;
         let bytes = shared_or_encoded_definition(&self.shared.cluster.store, winner);
@@ -230,9 +187,7 @@ impl Node {
         self.shared.targets.rows().get(previous)
     }
 
-    /// Returns a new target's `row` with any status that the store already holds for it, from a
-    /// peer or from before a restart. Reports that status to the components that track stored
-    /// statuses.
+    /// Returns a new target's `row` with any status that the store already holds for it.
     fn adopt_stored_status(&mut self, row: Row, name: &str) -> Row {
         let (stored_status, _concurrent_writes) = self.shared.cluster.held_write(name);
         let Some((entry, version)) = stored_status else {
@@ -247,8 +202,6 @@ impl Node {
         row
     }
 
-    /// Asks `ownership` to choose a new target's owner and standbys, and tells it which nodes are
-    /// unable to check the target.
     fn assign_owner(&mut self, slot: Slot, name: &Arc<str>) {
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
@@ -258,25 +211,21 @@ impl Node {
             ownership::KeyHash::of(name),
         ));
 
-        // A node's report that it cannot check the target (a *yield*) can arrive before the
-        // definition.
+        // A yield can arrive before the definition.
         for node in self.verdicts.yields().nodes(name) {
             let is_unable = true;
             tell_ownership(ownership::Input::Unable(slot, Arc::clone(node), is_unable));
         }
     }
 
-    /// Updates a target's row when the new definition has the same content as the old one, as when
-    /// the target moves from the API to the config file.
-    ///
-    /// The row takes the new *provenance*, which says where the definition comes from. The row also
-    /// switches to the store's copy of the definition, so that the bytes are in memory only once.
+    /// Handles a new definition with the same content, as when the target moves from the API to the
+    /// config file. The row switches to the store's copy, so that the bytes are in memory only
+    /// once.
     fn refresh_equal_definition(&mut self, slot: Slot, before: &Winner, after: Winner) {
         let new_provenance = provenance(&after);
         let has_same_provenance = provenance(before) == new_provenance;
 
-        // With the same provenance, continue only if the store has a copy that the row does not
-        // share.
+        // With the same provenance, continue only if the store has a copy that the row lacks.
         let store = &self.shared.cluster.store;
         let key = definition_key(after.source, &after.definition.name);
         if has_same_provenance && store.get(&key).is_none() {
@@ -289,8 +238,7 @@ impl Node {
 
         let has_source_changed = self.row(slot).source != after.source;
         if has_source_changed && self.agent_has_probe(slot) {
-            // The source decides whether a probe may read secrets, so the agent prepares the probe
-            // again.
+            // The source decides whether a probe may read secrets, so it is prepared again.
             self.outputs
                 .push_back(Output::Define(slot, after.definition, after.source));
         }
@@ -315,12 +263,13 @@ impl Node {
         let role = self.shared.active[slot.index()].role;
         self.detach_from_old_definition(slot, role);
 
-        let new_row = self.redefined_row(slot, &after);
+        let bytes = shared_or_encoded_definition(&self.shared.cluster.store, &after);
+        let new_row = self.row(slot).with_definition(bytes, provenance(&after));
+        let new_row = self.pauses.apply(new_row);
         let new_definition = after.definition;
         let check_change = self.classify_change(&before.definition, &new_definition);
 
-        // Reschedule while the old row is still in place, so that the scheduler can compare the
-        // rows.
+        // Reschedule while the old row is in place, so that the scheduler can compare the two.
         let cx = &mut self.shared.context();
         self.scheduler
             .redefine(cx, &self.verdicts, &new_row, &new_definition, check_change);
@@ -329,7 +278,6 @@ impl Node {
         if new_row.is_paused() {
             self.verdicts.stop_checking(slot);
         }
-        // Replace the probe that the agent has prepared from the old definition.
         if self.agent_has_probe(slot) {
             self.outputs.push_back(Output::Define(
                 slot,
@@ -338,41 +286,26 @@ impl Node {
             ));
         }
         self.put_row(new_row);
-        self.attach_to_new_definition(slot, role);
 
-        // If this node has passed the target on (*yielded* it), try again with the changed check.
-        if check_change == CheckChange::Changed {
-            self.withdraw_own_yield(&new_definition.name);
-        }
-
-        // If the change has paused or resumed the target, write the status that says so.
-        self.sync_status_with_pause(slot);
-    }
-
-    /// A target's row with the definition of `winner`, marked as paused if an operator's pause
-    /// selects it.
-    fn redefined_row(&mut self, slot: Slot, winner: &Winner) -> Row {
-        let bytes = shared_or_encoded_definition(&self.shared.cluster.store, winner);
-        let row = self.row(slot).with_definition(bytes, provenance(winner));
-        self.pauses.apply(row)
-    }
-
-    /// Puts a redefined target back into its owner's checksum and round. The new row must be in
-    /// place. `role` is this node's role for the target.
-    fn attach_to_new_definition(&mut self, slot: Slot, role: Role) {
+        // With the new row in place, put the target back into its owner's checksum and round.
         self.with_scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
         if role == Role::Owner {
             self.with_scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
         }
+
+        // A target that this node has yielded may work with the changed check.
+        if check_change == CheckChange::Changed {
+            self.withdraw_own_yield(&new_definition.name);
+        }
+
+        self.sync_status_with_pause(slot);
     }
 
-    /// Withdraws this node's yield of the target `name`, if it has made one.
     fn withdraw_own_yield(&mut self, name: &str) {
         self.with_verdicts(|verdicts, cx| verdicts.take_back_target(cx, name));
     }
 
-    /// Takes a target that is about to be redefined out of the schedule, the owner's round and any
-    /// vote. `role` is this node's role for the target.
+    /// Takes a target out of the schedule, the owner's round and any vote.
     fn detach_from_old_definition(&mut self, slot: Slot, role: Role) {
         // The schedule and the owner's round both file the target under its old interval.
         // `drop_owner_state` takes it out of the round, and drops the owner's other state, such as
@@ -402,9 +335,7 @@ impl Node {
     fn put_row_and_refresh_checksum(&mut self, row: Row) {
         let slot = row.slot;
         self.put_row(row);
-        // The checksum of an owner's targets includes the node that wrote each status. A row that
-        // is overridden as `unknown` (its zones have no live node) does not name that node, so
-        // update the checksum.
+        // The owner's checksum includes the writer of each status, which an override does not name.
         self.with_scheduler(|scheduler, cx| scheduler.refresh_assignment(cx, slot));
     }
 }

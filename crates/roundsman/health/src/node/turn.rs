@@ -1,41 +1,7 @@
-//! The *turn* after every input: calls the components that have work.
+//! Calls the components that have work after an input. Start reading at `Node::turn`.
 //!
 //! `turn/effects.rs` routes the cluster's effects, and `turn/housekeeping.rs` has the periodic
 //! work.
-//!
-//! The order of the calls matters, because each may write to the store or change a row that a later
-//! one reads. Start reading at `Node::turn`. `self.with_verdicts(...)` and its like call a
-//! component and then apply the effects that it has queued. `self.apply_effects()` applies those of
-//! `verdicts` and `incidents` after a direct call.
-//!
-//! Who checks a target:
-//!
-//! - A *slot* is a target's index on this node, and its *row* holds its definition and status.
-//! - A target's *owner* checks it, and its *standbys* would take over. This node's *role* says
-//!   whether it checks the target, and why. In a *handover*, a former owner keeps checking for a
-//!   while.
-//! - A node *yields* a target that it cannot check, which passes it to the next node. A *gap* is a
-//!   time in which no node can check a target.
-//!
-//! How results become alerts:
-//!
-//! - A *streak* is a run of results that has not changed the status yet. In a *vote round*, the
-//!   owner asks peers to confirm a failure with a probe of their own.
-//! - The *uplink* is this node's own connection to the network. It is tested so that its loss is
-//!   not blamed on the targets.
-//! - A *hold* makes an alert wait for a new failure, for example after a maintenance window.
-//!
-//! The node itself:
-//!
-//! - *Housekeeping* is the work that is done once a second.
-//! - A *slice* is the number of targets that one input may process during bulk work.
-//! - A *revision* is one version of the cluster-wide config.
-//! - A *flush* is a group of the store's writes. It goes to the disk in a *batch* of the node's
-//!   changes.
-//! - A node is *sole* (`is_sole`) if it runs alone and has never been part of a cluster.
-//! - `snapshot` builds the description of the cluster that readers see. Invalidating it requests a
-//!   new one.
-//! - A `Defect` is a bug that tests inject, to prove that they would catch it.
 
 mod effects;
 mod housekeeping;
@@ -56,7 +22,9 @@ use crate::schedule::{Scheduler, Start, UncheckedPeriod};
 use crate::verdicts::Verdicts;
 
 impl Node {
-    /// Runs the work that is due after an input. `is_tick` is whether that input was `Input::Tick`.
+    /// A *turn* is the handling of one input, and ends with this run of the work that is due. The
+    /// order matters, because each step may write to the store or change a row that a later one
+    /// reads.
     pub(super) fn turn(&mut self, is_tick: bool) {
         self.begin_turn();
         self.advance_verdicts();
@@ -91,29 +59,31 @@ impl Node {
         self.start_checks();
     }
 
-    /// Advances the tests of this node's own network connection (its *uplink*), including any that
-    /// this turn has requested. Records when the connection last came back.
+    /// Includes the tests that this turn has requested.
     fn advance_uplink_tests(&mut self) {
         self.with_verdicts(Verdicts::turn_uplink);
         let reconnected_at = self.verdicts.uplink().restored();
         self.shared.continuity.set_reconnected(reconnected_at);
     }
 
-    /// Brings the cluster and this node's roles up to date, and tells the components if the node
-    /// was interrupted since its previous turn, for example because its machine was asleep.
     fn begin_turn(&mut self) {
         let now = self.shared.now;
         let since_last_turn = now.since(self.shared.continuity.last_turn());
         let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
         let has_slept = interruption == Some(Interruption::Sleep);
-        if has_slept {
-            // This writes to the store, so it comes before the cluster is advanced.
-            self.discount_heartbeats_missed_in_sleep();
+        if has_slept && !self.shared.is_booting {
+            // To a job, a sleeping node is the same as one that refuses its requests. This writes
+            // to the store, so it comes before the cluster is advanced.
+            self.with_heartbeats(Heartbeats::requests_refused);
         }
 
         self.advance_cluster();
         self.review_roles();
-        self.inject_burst_defect(since_last_turn);
+        if Defect::BurstAfterPause.is_in(self.shared.defect)
+            && since_last_turn >= Duration::from_secs(2)
+        {
+            self.check_all_owned();
+        }
 
         // Report the interruption only now that the members and roles are up to date.
         if let Some(interruption) = interruption {
@@ -128,17 +98,7 @@ impl Node {
         self.with_heartbeats(Heartbeats::allow_for_restart);
     }
 
-    /// Gives jobs more time for their heartbeats after this node's machine has slept. Otherwise,
-    /// healthy jobs would be reported as late.
-    fn discount_heartbeats_missed_in_sleep(&mut self) {
-        if !self.shared.is_booting {
-            // To a job, a sleeping node is the same as one that refuses its requests.
-            self.with_heartbeats(Heartbeats::requests_refused);
-        }
-    }
-
-    /// Runs the due timers of the cluster's protocols, and applies the cluster's effects. This may
-    /// change the members, and so the owners of targets.
+    /// This may change the members, and so the owners of targets.
     fn advance_cluster(&mut self) {
         let now = self.shared.now;
         if self.cluster_deadline() <= now {
@@ -149,16 +109,6 @@ impl Node {
         self.apply_cluster_effects();
     }
 
-    /// Checks all owned targets at once after a stall, if a test has injected that bug.
-    fn inject_burst_defect(&mut self, since_last_turn: Duration) {
-        if Defect::BurstAfterPause.is_in(self.shared.defect)
-            && since_last_turn >= Duration::from_secs(2)
-        {
-            self.check_all_owned();
-        }
-    }
-
-    /// Advances the tests of the uplink and the vote rounds, and starts the probes that peers have requested.
     fn advance_verdicts(&mut self) {
         self.with_verdicts(Verdicts::turn_uplink);
         self.with_verdicts(Verdicts::decide_votes);
@@ -176,13 +126,15 @@ impl Node {
         }
     }
 
-    /// Continues to load and apply the config, and reports the config sections that have changed.
     fn advance_config(&mut self, is_housekeeping_due: bool) {
         // Only a node that has ever had peers shares its config with a cluster.
         if !self.shared.members().is_sole {
             self.apply_revision();
             if is_housekeeping_due {
-                self.advance_first_sync();
+                // The end of the first sync depends in part on the config that has arrived.
+                let stored_config = self.config_sync.files().stored(self.shared.members());
+                self.shared.cluster.advance_first_sync(stored_config);
+                self.apply_cluster_effects();
             }
             // Compare the nodes' config files, to decide whether to publish this node's file.
             self.with_config_sync(ConfigSync::choose_files);
@@ -192,15 +144,6 @@ impl Node {
         self.with_config_sync(ConfigSync::update_sections);
     }
 
-    /// Advances the *first sync*, in which a node with a new data directory copies the store from
-    /// its peers. Whether the sync is complete depends in part on the config that has arrived.
-    fn advance_first_sync(&mut self) {
-        let stored_config = self.config_sync.files().stored(self.shared.members());
-        self.shared.cluster.advance_first_sync(stored_config);
-        self.apply_cluster_effects();
-    }
-
-    /// Updates the holds and the incidents, and executes what the alerts request.
     fn advance_alerts(&mut self, is_tick: bool, is_housekeeping_due: bool) {
         // With a backlog, the updates are slow, and would delay every check result and packet. They
         // then wait for a tick or the housekeeping, except in a shutdown, where no tick follows.
@@ -279,7 +222,6 @@ impl Node {
         }
     }
 
-    /// Starts the checks that are due or queued, up to the limits of rate and concurrency.
     fn start_checks(&mut self) {
         let cx = &mut self.shared.context();
         self.scheduler.prepare(cx.now, cx.clock, cx.active);
@@ -300,9 +242,7 @@ impl Node {
             .next_check(cx.now, cx.clock, cx.active, &self.verdicts)
     }
 
-    /// Runs a check that the scheduler has started. That is normally a probe. A target that is
-    /// checked separately from each zone has no probe of its own: its *overall* state is computed
-    /// from those of the zones.
+    /// A target that is checked from each zone has no probe of its own.
     pub(super) fn run_check(&mut self, start: Start) {
         match start {
             Start::Probe(check) => {
@@ -333,7 +273,6 @@ impl Node {
         }
     }
 
-    /// Opens and ends the incidents that the current input affects, and sends the due alerts.
     fn update_incidents(&mut self) {
         if !self.incidents.is_due(self.shared.now) {
             return;
@@ -345,15 +284,9 @@ impl Node {
             self.with_incidents(Incidents::update_senders);
         }
         self.examine_targets_and_send_alerts();
-        self.retry_alerts_blocked_by_holds();
-    }
 
-    /// Sends the alerts that were blocked only because the holds were not up to date.
-    ///
-    /// A *hold* makes an alert wait for a new failure, so no alert is sent while an update of the
-    /// holds is queued. One is queued whenever a *gap*, a time in which no node can check a target,
-    /// begins or ends. If that happened in every turn, only this retry would send any alerts.
-    fn retry_alerts_blocked_by_holds(&mut self) {
+        // No alert is sent while an update of the holds is queued, as it is whenever a gap begins
+        // or ends. If that happened in every turn, only this retry would send any alerts.
         if self.incidents.awaits_holds() {
             let reviews_all_holds = false;
             self.update_holds(reviews_all_holds);
@@ -361,8 +294,6 @@ impl Node {
         }
     }
 
-    /// Evaluates the incidents of the targets that have changed. If none is left over and the holds
-    /// are up to date, also lets the alerts decide which notifications to send.
     fn examine_targets_and_send_alerts(&mut self) {
         let is_any_failing = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
         self.incidents.turn(
@@ -374,8 +305,6 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Tells `verdicts` which owners are late, and `incidents` which members, owners and zones are
-    /// absent.
     fn update_absences(&mut self) {
         let attendance = self.attendance();
 
@@ -390,9 +319,6 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Reports who is absent, for the alerts about nodes and zones: the members that may be dead,
-    /// the owners that are late in reporting their checks, and the zones with and without a live
-    /// node.
     fn attendance(&self) -> Attendance {
         let cluster = &self.shared.cluster;
         let targets = &self.shared.targets;

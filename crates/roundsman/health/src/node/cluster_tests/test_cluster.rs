@@ -3,6 +3,7 @@
 use world::{Disk, Happened, Host, Link};
 
 use super::*;
+use crate::cluster::Batch;
 use crate::targets::testing::outcome;
 use model::section::{Item, Section};
 

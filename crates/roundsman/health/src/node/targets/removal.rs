@@ -1,8 +1,4 @@
 //! Removes a target from the components, and deletes its store entries.
-//!
-//! - *Orphans* are store entries that no target needs any more, such as a removed target's
-//!   warnings.
-//! - The *journal* records outages.
 
 use std::sync::Arc;
 
@@ -15,9 +11,8 @@ use crate::node::{Node, orphans};
 use crate::targets::Role;
 
 impl Node {
-    /// Deletes the store entries that the target `name` no longer needs, if this node
-    /// `is_responsible` for that. Every node starts the expiry of those that remain, in case the
-    /// responsible node does not delete them.
+    /// Every node starts the expiry of the orphans, in case the responsible one does not delete
+    /// them.
     pub(super) fn clean_up_orphans(&mut self, name: &Arc<str>, is_responsible: bool) {
         // Delete nothing during the boot: the current definition may come from the API, and the
         // config file may still override it.
@@ -27,10 +22,7 @@ impl Node {
         self.track_orphans(name);
     }
 
-    /// Removes a target from all components, ends any outage of it, and frees its slot.
-    ///
-    /// `is_standby_of_job` is whether the target receives a job's heartbeats, and this node is the
-    /// first in line to take the target over.
+    /// `is_standby_of_job` is whether the target is a job, and this node its first standby.
     pub(super) fn remove_target(&mut self, slot: Slot, is_standby_of_job: bool) {
         // Read the state that the removal will clear.
         let agent_has_probe = self.agent_has_probe(slot);
@@ -49,7 +41,6 @@ impl Node {
         self.journal.forget(slot);
         self.verdicts.forget_container(slot);
 
-        // Clean up the store.
         self.withdraw_own_yield(&name);
         self.delete_status_or_leave_to_owner(&name, &status, role, is_standby_of_job);
 
@@ -75,9 +66,6 @@ impl Node {
         }
     }
 
-    /// Cleans up the stored status of a removed target. Its owner ends any outage in the journal,
-    /// and deletes the status. Other nodes start a timer, in case the owner never does.
-    ///
     /// For a job, the first standby acts like the owner. Otherwise, if the owner has just died, a
     /// new job of the same name could inherit the status.
     fn delete_status_or_leave_to_owner(
@@ -88,19 +76,11 @@ impl Node {
         is_standby_of_job: bool,
     ) {
         let was_owner = matches!(role, Role::Owner | Role::HandingOver);
+        let cx = &mut self.shared.context();
         if was_owner || is_standby_of_job {
-            let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, name, status, cx.now);
             orphans::delete_status(cx, name);
-        } else {
-            self.await_deletion_of_status(name, status);
-        }
-    }
-
-    /// Starts a timer for the `status` of a removed target, in case no other node deletes it.
-    fn await_deletion_of_status(&mut self, name: &Arc<str>, status: &Status) {
-        let cx = &self.shared.context();
-        if status.is_outage() {
+        } else if status.is_outage() {
             // The target may have no owner, for example while the only node of its zone restarts.
             // An outage must not stay open for long, so treat its status as an orphan at once.
             self.orphans.status_stored(cx, name);
@@ -116,8 +96,7 @@ impl Node {
         self.orphans.track_entries(cx.now, name, !keys.is_empty());
     }
 
-    /// Deletes the store's entries for `name` that no definition needs, such as the warnings of a removed
-    /// target.
+    /// Deletes the store's entries for `name` that no definition needs.
     pub(in crate::node) fn delete_orphans(&mut self, name: &Arc<str>) {
         let cx = &self.shared.context();
         let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);

@@ -1,13 +1,5 @@
 //! Passes each change of a target's status or pause to the components. Start reading at
 //! `Node::status_stored`.
-//!
-//! - A target's *row* holds its definition and status.
-//! - A *transition* is a change of state. They are numbered from 1, so a row whose `transition()`
-//!   is 0 has no status yet. Each is emitted once as an *event*. The *journal* records outages.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
-//!   tells the peers that their statuses are fresh. The owner's *round* tracks the checks that the
-//!   next watermark waits for. A *checksum* of the owner's targets lets a peer verify that both
-//!   mean the same targets and statuses.
 
 use std::sync::Arc;
 
@@ -17,17 +9,21 @@ use model::{State, Status};
 use crate::cluster::status_key;
 use crate::node::Node;
 use crate::schedule::{self, StoredStatus};
-use crate::targets::{Counters, Row, StatusEntry, Winner};
+use crate::targets::{Counters, StatusEntry, Winner};
 
 impl Node {
-    /// Applies a status that was added, changed or deleted in the store.
     pub(in crate::node) fn status_stored(&mut self, name: &Arc<str>) {
         let Some(slot) = self.shared.targets.get(name).map(|entry| entry.slot) else {
-            return self.status_of_unknown_target_stored(name);
+            // The status has arrived before the definition or after the deletion, and will expire.
+            let status_exists = self.orphans.status_stored(&self.shared.context(), name);
+            if !status_exists {
+                // Forget which of the deleted status's transitions were emitted as events.
+                self.events.remove(name);
+            }
+            return;
         };
 
-        // While a target's zones have no live node, it is overridden as `unknown`. Remove the
-        // override during the change, so that the real status is updated.
+        // Remove any override as `unknown` during the change, so that the real status is updated.
         self.restore_real_row(slot);
         let (stored, _concurrent_writes) = self.shared.cluster.held_write(name);
         match stored {
@@ -35,17 +31,6 @@ impl Node {
             None => self.reset_status(slot, name),
         }
         self.update_unknown_override(slot);
-    }
-
-    /// Handles a change to a status whose target is not defined, because the status arrived before
-    /// the definition or after the target's deletion. Such a status expires unless a definition
-    /// arrives.
-    fn status_of_unknown_target_stored(&mut self, name: &Arc<str>) {
-        let status_exists = self.orphans.status_stored(&self.shared.context(), name);
-        if !status_exists {
-            // Forget which of the deleted status's transitions were emitted as events.
-            self.events.remove(name);
-        }
     }
 
     /// Returns the store's buffer with a target's status, and the offset at which the status
@@ -58,8 +43,6 @@ impl Node {
             .expect("it was just read")
     }
 
-    /// Brings this node up to date with a target's newly stored status `entry`, whichever node has
-    /// written it.
     fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
         // Tell `origins` about the write, in case this node made it before a restart.
         self.origins
@@ -76,18 +59,19 @@ impl Node {
 
         let old_row = self.row(slot).clone();
         if has_new_status_or_votes {
-            self.emit_new_transitions(name, entry, &old_row);
+            let last_emitted = old_row.transition();
+            self.with_events(|events, _| {
+                events.emit_transitions(name, entry, |transition| transition.number > last_emitted)
+            });
         }
 
-        // A row shares the store's buffer. Update it even for an equal entry, to free the old
-        // buffer.
+        // A row shares the store's buffer. Update it even for an equal entry, to free the old one.
         let (buffer, _offset) = &status_bytes;
         if has_new_status_or_votes || !old_row.shares_entry(buffer) {
             self.put_row(old_row.with_entry(status_bytes, entry.status.state));
         }
 
-        // Update the checksum with which peers verify that they hold the same statuses as the
-        // owner.
+        // Peers verify with the checksum that they hold the same statuses as the owner.
         if has_new_status {
             self.update_checksum_and_watermarks(slot, entry, version);
         } else {
@@ -95,7 +79,6 @@ impl Node {
             self.update_checksum(slot);
         }
 
-        // Make the counters of check results agree with the stored state.
         let stored = StoredStatus {
             state: entry.status.state,
             is_superseded,
@@ -103,8 +86,7 @@ impl Node {
         };
         self.with_scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, stored));
 
-        // If an outage has begun or ended, check the target's dependencies early: one may be the
-        // cause.
+        // If an outage has begun or ended, check the dependencies early: one may be the cause.
         if entry.status.is_outage() != previous.status.is_outage() {
             let cx = &mut self.shared.context();
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
@@ -116,17 +98,6 @@ impl Node {
         }
     }
 
-    /// Emits an event for each change of state (*transition*) in `entry` that `old_row` does not
-    /// show.
-    fn emit_new_transitions(&mut self, name: &Arc<str>, entry: &StatusEntry, old_row: &Row) {
-        let last_emitted = old_row.transition();
-        self.with_events(|events, _| {
-            events.emit_transitions(name, entry, |transition| transition.number > last_emitted)
-        });
-    }
-
-    /// Does the owner's part after a target's status was stored: notes whether the target is
-    /// failing, merges concurrently written statuses, and corrects one that disagrees with a pause.
     fn reconcile_status_as_owner(&mut self, slot: Slot) {
         self.scheduler.update_failing(&self.shared.active, slot);
         self.with_verdicts(|verdicts, cx| verdicts.merge_concurrent_statuses(cx, slot));
@@ -187,8 +158,6 @@ impl Node {
         schedule::update_checksum(&mut self.shared.context(), slot, owned);
     }
 
-    /// If an operator's pauses have changed, pauses or resumes the affected targets, and adds the
-    /// pauses to the next view.
     pub(in crate::node) fn apply_pauses(&mut self) {
         if !self.pauses.is_due() {
             return;
@@ -219,9 +188,8 @@ impl Node {
         self.update_unknown_override(slot);
     }
 
-    /// Writes the state `paused` for a target that has been paused, or `unknown` for a target that
-    /// has been resumed, if this node may write the status. Once `paused` is stored, also deletes
-    /// the target's warnings.
+    /// Writes `paused` for a paused target, or `unknown` for a resumed one, if this node may write
+    /// the status.
     pub(in crate::node) fn sync_status_with_pause(&mut self, slot: Slot) {
         let row = self.row(slot);
         if self.shared.is_booting {
@@ -235,24 +203,17 @@ impl Node {
 
         let should_be_paused = row.is_paused();
         let status_is_paused = row.state() == State::Paused;
-        if status_is_paused {
-            self.delete_warnings_if_owner(slot);
+
+        // If the warnings stayed, resuming the target would notify them again before any check.
+        if status_is_paused && self.incidents.warnings().contains_key(row.name()) && self.owns(slot)
+        {
+            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
 
         match (should_be_paused, status_is_paused) {
             (true, false) => self.declare_without_reason(slot, State::Paused),
             (false, true) => self.declare_without_reason(slot, State::Unknown),
             (true, true) | (false, false) => {}
-        }
-    }
-
-    /// Deletes a paused target's warnings, if this node owns it. If they stayed, resuming the
-    /// target would notify them again before any check.
-    fn delete_warnings_if_owner(&mut self, slot: Slot) {
-        let name = self.row(slot).name();
-        let has_warnings = self.incidents.warnings().contains_key(name);
-        if has_warnings && self.owns(slot) {
-            self.with_incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
     }
 }

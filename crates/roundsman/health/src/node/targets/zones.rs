@@ -1,17 +1,8 @@
 //! Adapts the targets that depend on zones to their definitions and to the cluster's members.
 //!
-//! A *zone* is a group of nodes, such as a data center. A target with `from` is *restricted*: only
-//! the nodes of some zones may check it. With `from.each`, it has one *per-zone check* for each of
-//! those zones, which is a hidden target of its own. For example, a target that is checked from
-//! each of `eu` and `us` has two. The target's *overall* status is computed from theirs.
-//!
-//! While none of a target's zones has a live node, nobody checks it, so its stored status cannot be
-//! trusted. Its *row*, the definition and status that this node shows, is then overridden with one
-//! that shows `unknown`.
-//!
-//! A *slot* is a target's index on this node. A definition's *source* is the config file or the
-//! API. A change of zones can affect every target, so the *review* that applies it is spread over
-//! several inputs, each of which may process a limited number of targets: a *slice*.
+//! A target with `from.each` has one *per-zone check* for each zone, which is a hidden target of
+//! its own. While none of a target's zones has a live node, its stored status cannot be trusted, so
+//! its row is overridden with one that shows `unknown`.
 
 use std::sync::Arc;
 
@@ -38,9 +29,6 @@ impl Node {
     }
 
     /// Creates and removes a target's per-zone checks to match its definition.
-    ///
-    /// A target with `from.each` has one hidden check for each zone. Any other target, or a removed
-    /// one, has none.
     pub(super) fn define_zone_checks(&mut self, slot: Slot) {
         let old_checks = self.verdicts.overalls().zone_checks(slot).to_vec();
         let current = self.define_needed_zone_checks(slot);
@@ -50,21 +38,17 @@ impl Node {
             obsolete_checks.retain(|check| !current_checks.contains(check));
         }
 
-        // Compute the target's overall status from the current checks, and remove the obsolete
-        // ones.
         self.verdicts.define_overall(slot, current);
         for check in obsolete_checks {
             let row = self.row(check);
             self.remove_definition(&row.shared_name(), row.source);
         }
 
-        // Show the target as `unknown` if none of its new zones has a live node.
         if self.shared.targets.is_live(slot) {
             self.update_unknown_override(slot);
         }
     }
 
-    /// Defines a check for each of a target's zones, and returns them with its definition. Returns
     /// `None` if the target is removed or is not checked per zone.
     fn define_needed_zone_checks(&mut self, slot: Slot) -> Option<(Arc<Definition>, Box<[Slot]>)> {
         let row = self.latest_row(slot).filter(|row| row.is_overall())?;
@@ -85,8 +69,7 @@ impl Node {
             .collect()
     }
 
-    /// Defines the hidden check of a target from one zone, and returns the check's slot. `source`
-    /// is where the target is defined, which decides whether the check may read secrets.
+    /// `source` is where the target is defined, which decides whether the check may read secrets.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
         self.set_definition(&name, source, Arc::new(definition));
@@ -104,9 +87,7 @@ impl Node {
         entry.slot
     }
 
-    /// Keeps the targets that depend on zones up to date: applies any change of members, and then
-    /// recomputes the overall statuses. Work that exceeds this turn's budget waits for the next
-    /// turn.
+    /// Work that exceeds this turn's slice waits for the next turn.
     pub(in crate::node) fn update_zones(&mut self) {
         let have_members_changed = self.shared.targets.are_zones_old();
         if have_members_changed {
@@ -117,31 +98,22 @@ impl Node {
             self.shared.targets.update_zones(&self.shared.cluster);
         }
         if self.shared.targets.is_reviewing_zones() {
-            self.continue_zone_review();
+            self.update_targets_checked_from_all_zones();
+            self.update_targets_limited_to_zones();
+            self.apply_cluster_effects();
         }
 
         self.recompute_overall_statuses();
     }
 
-    /// Recomputes the overall status of the targets whose per-zone checks have changed, until this
-    /// turn's work budget (`slice`) is used up.
-    ///
-    /// Call it after `continue_zone_review`. An unfinished review leaves no budget, so no status is
-    /// computed from a half-applied change of zones.
+    /// Call this after the review of zones. An unfinished review leaves none of the slice, so no
+    /// status is computed from a half-applied change of zones.
     fn recompute_overall_statuses(&mut self) {
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
             self.verdicts
                 .evaluate_next(&mut self.shared.context(), self.incidents.warnings());
             self.apply_effects();
         }
-    }
-
-    /// Adapts the targets to a change of the cluster's zones. Stops when this turn's work budget
-    /// (`slice`) is used up, and continues at the next call.
-    fn continue_zone_review(&mut self) {
-        self.update_targets_checked_from_all_zones();
-        self.update_targets_limited_to_zones();
-        self.apply_cluster_effects();
     }
 
     /// Gives each target with `each: all` one check for every zone that now exists.
@@ -157,8 +129,6 @@ impl Node {
         }
     }
 
-    /// Shows a target as `unknown` if its zones have lost their last live node, and shows its real
-    /// state again if they have regained one.
     fn update_targets_limited_to_zones(&mut self) {
         while let Some(slot) = self
             .shared
@@ -183,8 +153,6 @@ impl Node {
         }
     }
 
-    /// Shows a target as `unknown` because of `lost_zones`. Does nothing if it is already
-    /// overridden.
     fn override_as_unknown(&mut self, slot: Slot, lost_zones: &Zones) {
         let wall = self.shared.context().wall();
         let Some(unknown_row) = self
@@ -200,8 +168,7 @@ impl Node {
         self.put_row_and_refresh_checksum(unknown_row);
     }
 
-    /// Implements the injected bug `MaskIsStored`: writes a status with enough transitions to beat the real
-    /// one.
+    /// The defect `MaskIsStored`: writes a status with enough transitions to beat the real one.
     fn store_unknown_override(&mut self, slot: Slot, unknown_row: &Row) {
         const TRANSITIONS: u32 = 8;
         if unknown_row.transition() >= TRANSITIONS {

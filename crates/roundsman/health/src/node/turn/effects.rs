@@ -1,16 +1,4 @@
 //! Routes the cluster's effects to the components that handle them.
-//!
-//! - A *slot* is a target's index on this node, and its *row* holds its definition and status.
-//! - A target's *owner* checks it, and its *standbys* would take over. This node's *role* says
-//!   whether it checks the target, and why. In a *handover*, a former owner keeps checking for a
-//!   while.
-//! - A node *yields* a target that it cannot check, which passes it to the next node. A *gap* is a
-//!   time in which no node can check a target.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
-//!   tells the peers that the statuses are fresh.
-//! - A *streak* is a run of results that has not changed the status yet.
-//! - A *flush* is a group of the store's writes. It goes to the disk in a *batch* of the node's
-//!   changes.
 
 use std::sync::Arc;
 
@@ -32,13 +20,14 @@ impl Node {
         }
     }
 
-    /// Passes what the cluster has reported or requested to the component that handles it. [`Effect`]
-    /// describes each variant.
     fn apply_cluster_effect(&mut self, effect: Effect) {
         let cx = &mut self.shared.context();
         match effect {
             // The store.
-            Effect::Persist(flush_id, records) => self.add_flush_to_batch(flush_id, records),
+            Effect::Persist(flush_id, records) => {
+                let writes = self.commits.flush(flush_id, records);
+                self.shared.staging.open.writes.extend(writes);
+            }
             Effect::Stored(key) => self.key_stored(&key),
             Effect::Confirmed(version) => self.write_confirmed(version),
 
@@ -57,7 +46,10 @@ impl Node {
                 let effects = self.stats.receive(cx, from, &response);
                 self.outputs.extend(effects.map(Output::from));
             }
-            Effect::History(from, message) => self.pass_history_message_to_agent(from, message),
+            Effect::History(from, message) => {
+                let sender = cx.members().name_of(from);
+                self.outputs.push_back(Output::Posted(sender, message));
+            }
             // An owner has reported more recent checks, which readers must see.
             Effect::Watermarks => self.snapshot.invalidate(),
 
@@ -65,13 +57,15 @@ impl Node {
             Effect::Members => self.members_changed(),
             Effect::Owners(change) => self.owners_changed(&change),
             Effect::Suspect(name, is_suspect) => self.set_suspect(&name, is_suspect),
-            Effect::Usable(member) => self.member_became_available(member),
-            // A live member has this name again, so the targets that it had passed on (*yielded*)
-            // count as yielded again.
+            // The member may have lost this node's watermarks and streaks in a restart.
+            Effect::Usable(member) => {
+                cx.freshness.repeat(cx.cluster, member);
+                self.scheduler.repeat_streaks(member);
+            }
+            // A live member has this name again, so its yields count again.
             Effect::Seated(name) => {
                 self.with_verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
             }
-            // The membership protocol no longer knows this ID.
             Effect::Gone(id) => cx.freshness.watermarks.forget(id),
             Effect::Forgotten(id, name) => self.member_removed_for_good(id, &name),
             // A long-dead member is no longer listed. Keep the incident about its absence open.
@@ -82,36 +76,13 @@ impl Node {
             // This node itself.
             Effect::FirstSync => self.first_sync_advanced(),
             Effect::Ready => self.became_ready(),
-            // The live node at the address `at` has the same name, so this node must exit.
             Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
             Effect::Left => self.outputs.push_back(Output::Left),
             Effect::Log(event) => self.log(event),
         }
     }
 
-    /// Adds the records of one of the store's flushes to the open batch, as writes for the disk.
-    fn add_flush_to_batch(&mut self, flush_id: store::FlushId, records: Vec<store::Record>) {
-        let writes = self.commits.flush(flush_id, records);
-        self.shared.staging.open.writes.extend(writes);
-    }
-
-    /// Hands a peer's message of the uptime history protocol to the agent, the program around the
-    /// node.
-    fn pass_history_message_to_agent(&mut self, from: NodeId, message: Vec<u8>) {
-        let sender = self.shared.members().name_of(from);
-        self.outputs.push_back(Output::Posted(sender, message));
-    }
-
-    /// Sends this node's watermarks and streaks again to a member that is alive and accepts
-    /// targets, because it may have lost them in a restart.
-    fn member_became_available(&mut self, member: NodeId) {
-        let cx = &mut self.shared.context();
-        cx.freshness.repeat(cx.cluster, member);
-        self.scheduler.repeat_streaks(member);
-    }
-
-    /// Cleans up after a member that an operator or a timeout has removed for good. One node is
-    /// enough for that: the one whose name sorts first.
+    /// One node is enough to clean up: the one whose name sorts first.
     fn member_removed_for_good(&mut self, id: NodeId, name: &str) {
         if self.shared.cluster.is_first() {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
@@ -126,8 +97,7 @@ impl Node {
         self.tell_uplink(crate::uplink::Input::Contacted(contact, None, result));
     }
 
-    /// Handles a peer's report of a target's *streak*: a run of results that has not changed the
-    /// status yet. The report lets this node continue the count if it takes the target over.
+    /// A peer's report lets this node continue the count if it takes the target over.
     fn streak_received(&mut self, streak: Streak) {
         let cx = &mut self.shared.context();
 
@@ -158,7 +128,6 @@ impl Node {
         self.review_roles();
     }
 
-    /// Invalidates everything that is derived from the list of members.
     fn members_changed(&mut self) {
         self.incidents.members_changed();
         self.shared.targets.members_changed();
@@ -187,8 +156,8 @@ impl Node {
         self.tell_alerts(alerts::Input::Complete);
     }
 
-    /// Passes a key that has been written or deleted in the store to the component that owns it, which then
-    /// reads the new value. [`Kind`] describes each kind of key.
+    /// Passes a key that was written or deleted to the component that owns it, which reads the
+    /// value.
     pub(in crate::node) fn key_stored(&mut self, key: &[u8]) {
         self.snapshot.invalidate();
         // A key from a newer release is replicated, but otherwise ignored.
@@ -270,14 +239,12 @@ impl Node {
         }
     }
 
-    /// Handles a change of the node that checks a target (its *owner*), or of the nodes that would
-    /// take over (its *standbys*).
     fn owners_changed(&mut self, change: &Change) {
         let slot = change.slot;
         // Read this before `assign` overwrites it.
         let was_yielded_by_all = self.shared.staging.owned(slot).is_yielded_by_all;
 
-        // Record the change. The list of members shows how many targets each member owns.
+        // The list of members shows how many targets each member owns.
         self.snapshot.invalidate_members();
         self.with_scheduler(|scheduler, cx| scheduler.assign(cx, change));
         let target_exists = self.shared.targets.is_live(slot);
@@ -285,12 +252,10 @@ impl Node {
             return;
         }
 
-        // Review the target's incident if a time without checks (a *gap*) may have begun or ended.
         if self.does_gap_depend_on_owner(change, was_yielded_by_all) {
             self.incidents.queue_for_examination(slot);
         }
 
-        // Show the target as `unknown` if none of its zones has a live node.
         self.update_unknown_override(slot);
 
         let cx = &mut self.shared.context();
@@ -299,13 +264,7 @@ impl Node {
         // If this node was the owner, let its successors continue the count of recent results.
         schedule::pass_on_streak(cx, slot);
 
-        self.update_role_if_affected(change);
-    }
-
-    /// Starts or stops checking a target, if a `change` of its owners can affect this node.
-    fn update_role_if_affected(&mut self, change: &Change) {
         // There is no unchecked period if the change cannot affect this node.
-        let cx = &mut self.shared.context();
         if let Some(unchecked_period) =
             self.scheduler
                 .unchecked_period_after(cx, &self.verdicts, change)
@@ -314,9 +273,7 @@ impl Node {
         }
     }
 
-    /// Whether a `change` of a target's owners may open or close a gap. That is so if all nodes
-    /// have yielded the target, before or after the change, or if this node's last check of it had
-    /// no result.
+    /// Whether a `change` of a target's owners may open or close a gap.
     fn does_gap_depend_on_owner(&self, change: &Change, was_yielded_by_all: bool) -> bool {
         // `ownership` *falls back* to nodes that have yielded a target only if all nodes have.
         let is_yielded_by_all = change.is_fallback;

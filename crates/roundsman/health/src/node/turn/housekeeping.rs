@@ -1,9 +1,4 @@
 //! Runs the node's *housekeeping*: the work that is done once a second.
-//!
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval. It
-//!   tells the peers that the statuses are fresh.
-//! - The *journal* is the stored record of past and open incidents.
-//! - An *origin* is an ID under which one process has written to the replicated store.
 
 use crate::alerts::Fault;
 use crate::cluster::origins;
@@ -15,7 +10,6 @@ use crate::schedule::{Load, Scheduler};
 use crate::verdicts::Verdicts;
 
 impl Node {
-    /// Runs the periodic work of all components, once a second.
     pub(super) fn housekeeping(&mut self) {
         if !self.shared.members().is_sole {
             self.cluster_housekeeping();
@@ -39,7 +33,6 @@ impl Node {
             .finish_leave(&mut self.shared.context(), are_alerts_settled);
     }
 
-    /// Drops state that is too old to be of use, so that it does not accumulate.
     fn drop_expired_state(&mut self) {
         let now = self.shared.now;
 
@@ -56,8 +49,6 @@ impl Node {
             .delete_expired(&mut self.shared.cluster, (now, wall));
     }
 
-    /// Brings the store's journal of incidents, heartbeats and pauses up to date, and deletes the
-    /// entries of targets, nodes and sinks that are gone.
     fn maintain_store_entries(&mut self) {
         let now = self.shared.now;
         let wall = self.shared.clock.wall(now);
@@ -83,7 +74,6 @@ impl Node {
         self.apply_effects();
     }
 
-    /// Deletes the store entries that have belonged to no target for long enough.
     fn sweep_orphans(&mut self) {
         for (name, status, since) in self.orphans.sweep_statuses(&mut self.shared.context()) {
             let cx = &mut self.shared.context();
@@ -145,7 +135,6 @@ impl Node {
         self.publish_to_peers();
         self.review_watermarks_and_flush_log();
 
-        // A node passes on (*yields*) a target that it cannot check. Take back the expired yields.
         self.with_verdicts(Verdicts::expire_yields);
 
         // Clean up after the nodes that are gone, and after the IDs that nodes no longer use.
@@ -158,28 +147,21 @@ impl Node {
         self.save_members();
     }
 
-    /// Tells the peers what they need to know about this node.
     fn publish_to_peers(&mut self) {
-        // Publish the IDs under which this node has written to the store (its *origins*).
         let now = self.shared.now;
         self.origins
             .publish(&mut self.shared.cluster, now, self.config.release);
 
-        // Publish which notification sinks this node can send to, and whether this node is
-        // *isolated*: cut off from targets that its peers can reach.
         self.incidents
             .publish_sinks_and_isolation(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
 
-        // Publish how recently this node has checked its targets (its *watermarks*). This comes
-        // last, because a peer needs the origins to interpret a watermark.
+        // This comes last, because a peer needs the origins to interpret a watermark.
         self.with_scheduler(Scheduler::publish_watermarks);
     }
 
-    /// Works out whose watermarks are late. Logs how many targets have moved and how many log lines
-    /// were suppressed in the past second, and then the findings about the watermarks.
+    /// Logs the past second's moves and suppressed lines, and then whose watermarks are late.
     fn review_watermarks_and_flush_log(&mut self) {
-        // A node is *out* if it has an incident, or if a sink may have been notified of one.
         let has_alert = |node: &str| self.incidents.is_node_out(node);
         let watermark_events = self
             .verdicts
