@@ -42,8 +42,8 @@ pub(crate) fn run_all() -> Result<()> {
 /// `test` has already made.
 fn full_size_ledger() -> Result<Command> {
     let mut command = tools::with_tools(&["nextest", "run", "--profile", "long"]);
-    command.args(test::crate_arguments("health")?);
-    command.args(["--run-ignored", "only", "history::ledger::tests::years::"]);
+    command.args(test::crate_arguments("history")?);
+    command.args(["--run-ignored", "only", "ledger::tests::years::"]);
     Ok(command)
 }
 

@@ -17,6 +17,7 @@ const TESTKIT: &str = "roundsman-testkit";
 
 const BASE: &str = "roundsman-base";
 const HEALTH: &str = "roundsman-health";
+const HISTORY: &str = "roundsman-history";
 const MODEL: &str = "roundsman-model";
 const API: &str = "roundsman-api";
 const LINKS: &str = "roundsman-links";
@@ -33,7 +34,7 @@ const SERVICE: &str = "roundsman-service";
 const WEB: &str = "roundsman-web";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ALLOWED: [(&str, &[&str]); 33] = [
+const ALLOWED: [(&str, &[&str]); 34] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -52,6 +53,7 @@ const ALLOWED: [(&str, &[&str]); 33] = [
             BASE,
         ],
     ),
+    (HISTORY, &[HEALTH, MODEL, "roundsman-ownership", BASE]),
     (API, &[MODEL]),
     (READER, &[MODEL, BASE]),
     (NET, &[READER, MODEL, BASE]),
@@ -72,26 +74,27 @@ const ALLOWED: [(&str, &[&str]); 33] = [
     (
         AGENT,
         &[
-            API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH, BASE,
+            API, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HISTORY, HEALTH, BASE,
         ],
     ),
     (
         SERVICE,
         &[
-            AGENT, API, CONFIG, DISCOVERY, PROBES, NOTIFY, NET, READER, HEALTH, BASE,
+            AGENT, API, CONFIG, DISCOVERY, PROBES, NOTIFY, NET, READER, HISTORY, HEALTH, BASE,
         ],
     ),
     (
         WEB,
         &[
             SERVICE, AGENT, API, IMPORT, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER,
-            HEALTH, BASE,
+            HISTORY, HEALTH, BASE,
         ],
     ),
-    ("roundsman-sim", &[HEALTH, LINKS, WORLD, BASE]),
+    ("roundsman-sim", &[HISTORY, HEALTH, LINKS, WORLD, BASE]),
     (
         "roundsman-sim-protocols",
         &[
+            HISTORY,
             HEALTH,
             "roundsman-membership",
             "roundsman-store",
@@ -132,6 +135,7 @@ const ALLOWED: [(&str, &[&str]); 33] = [
             TESTKIT,
             "roundsman-kv",
             AGENT,
+            HISTORY,
             HEALTH,
             "roundsman-sim",
             "roundsman-sim-protocols",
@@ -178,7 +182,7 @@ const ALLOWED: [(&str, &[&str]); 33] = [
 ];
 
 /// The pure crates, which have restricted dependencies and a restrictive `clippy.toml`.
-const CORES: [&str; 8] = [
+const CORES: [&str; 9] = [
     MODEL,
     LINKS,
     WORLD,
@@ -187,11 +191,12 @@ const CORES: [&str; 8] = [
     "roundsman-store",
     "roundsman-ownership",
     HEALTH,
+    HISTORY,
 ];
 const CORES_MAY_USE: [&str; 2] = ["jiff", "thiserror"];
 
 /// Directories that need identical `clippy.toml` files: clippy reads only the nearest one.
-const PURE_FOLDERS: [&str; 10] = [
+const PURE_FOLDERS: [&str; 11] = [
     "crates/roundsman/base",
     "crates/testing/sim-world",
     "crates/roundsman/membership",
@@ -200,6 +205,7 @@ const PURE_FOLDERS: [&str; 10] = [
     "crates/roundsman/links",
     "crates/roundsman/model",
     "crates/roundsman/health",
+    "crates/roundsman/history",
     "crates/testing/sim",
     "crates/testing/sim-protocols",
 ];

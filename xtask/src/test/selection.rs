@@ -69,12 +69,12 @@ const BASIC: &[(&str, Tests)] = &[
         "roundsman-health",
         Tests::Except(&[
             "cluster_tests::",
-            "ledger::tests::",
             "a_full_journal",
             "after_six_hours",
             "times_a_day",
         ]),
     ),
+    ("roundsman-history", Tests::Except(&["ledger::tests::"])),
     (
         "roundsman-import",
         Tests::Except(&["sharing_defaults", "each_sink_and_window", "reference::"]),

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use base::Wall;
 use clap::{Parser, value_parser};
-use health::history::ledger::Month;
+use history::ledger::Month;
 use roundsman_bench::remote::sibling;
 use serde_json::{Value, json};
 

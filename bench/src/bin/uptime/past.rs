@@ -8,9 +8,9 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Result, ensure};
 use base::{Duration, Slot, Time, Version, Wall};
-use health::history::ledger::{Folder, Ledger, Month};
-use health::history::{Broken, History, Input, Layout, Note, Pages, Seen, Terms, name_of};
 use health::{Definition, OpenRow, ProbeSpec, Reason, Source, State, Status, View};
+use history::ledger::{Folder, Ledger, Month};
+use history::{Broken, History, Input, Layout, Note, Pages, Seen, Terms, name_of};
 
 use crate::{INTERVAL, node};
 

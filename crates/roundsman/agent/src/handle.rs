@@ -43,10 +43,10 @@ use config::Config;
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
 use health::alerting;
-use health::history::Slice;
 use health::{
     Answer, Cause, Census, Definition, Diff, Private, Recency, Row, Signal, View, split_zone,
 };
+use history::Slice;
 use net::clock::Clock;
 use probes::blackbox::Exporter;
 use tokio::sync::oneshot;

@@ -13,8 +13,8 @@ mod context;
 mod defect;
 mod explain;
 mod heartbeats;
-pub mod history;
 mod incidents;
+pub mod journal;
 mod node;
 mod schedule;
 mod targets;
@@ -59,12 +59,10 @@ pub use config::items::{ApiItem, ItemId};
 pub use defect::{Defect, HAS_DEFECTS};
 pub use explain::requests::StatsQuery;
 pub use heartbeats::{Heartbeat, RunId, Signal};
-pub use history::journal;
 pub use membership::State as MemberState;
 pub use model::*;
 pub use node::input::{Input, Output};
 pub use node::migrations::convert_standalone_records;
-pub use node::recorder::Recorder;
 pub use node::{Config, ConfigError, Node};
 pub use outcome::Probed;
 pub use schedule::Totals;
@@ -75,5 +73,5 @@ pub use uplink::Finding;
 pub use view::Reach;
 pub use view::staging::Diff;
 pub use view::{
-    Census, Counts, Flags, Group, Observer, Overview, Placement, Recency, View, notice,
+    Census, Counts, Flags, Group, LastRun, Observer, Overview, Placement, Recency, View, notice,
 };

@@ -17,7 +17,6 @@ mod lifecycle;
 pub(crate) mod log_limiter;
 pub(crate) mod migrations;
 pub(crate) mod orphans;
-pub(crate) mod recorder;
 pub(crate) mod saved;
 pub(crate) mod snapshot;
 mod targets;
@@ -41,9 +40,9 @@ use crate::config::{ConfigSync, Items};
 use crate::context::Shared;
 use crate::explain::{Explanation, OwnerStats, RecentResults, StatsQuery, StatsRequests, requests};
 use crate::heartbeats::Heartbeats;
-use crate::history::EventLog;
-use crate::history::journal::JournalWriter;
 use crate::incidents::Incidents;
+use crate::journal::EventLog;
+use crate::journal::JournalWriter;
 use crate::schedule::{self, Scheduler, Totals};
 use crate::targets::{PauseStore, Role, Row};
 use crate::uplink::{self, Contact};
@@ -783,7 +782,7 @@ impl Node {
     }
 
     /// A target's row, including changes that the view does not show yet.
-    pub(crate) fn latest_row(&self, slot: Slot) -> Option<&Row> {
+    pub fn latest_row(&self, slot: Slot) -> Option<&Row> {
         self.shared.targets.rows().get(slot)
     }
 
@@ -799,7 +798,7 @@ impl Node {
     /// since. That time does not count as downtime. `has_failed` is whether the caller has a failed
     /// result, which may still be waiting for a test of the uplink and so has not ended the wait
     /// yet.
-    pub(crate) fn is_held_after_maintenance(&self, slot: Slot, has_failed: bool) -> bool {
+    pub fn is_held_after_maintenance(&self, slot: Slot, has_failed: bool) -> bool {
         let holds = &self.incidents.holds;
         let is_confirmed = || {
             has_failed
@@ -810,7 +809,7 @@ impl Node {
     }
 
     /// Whether this node's checks show the target as up, even if that status is not stored yet.
-    pub(crate) fn is_up_by_own_checks(&self, slot: Slot) -> bool {
+    pub fn is_up_by_own_checks(&self, slot: Slot) -> bool {
         self.shared.active[slot.index()].counters.state == model::State::Up
     }
 }

@@ -335,7 +335,8 @@ impl View {
             })
     }
 
-    pub(crate) fn with_pauses(mut self, changed: Option<Arc<Pauses>>) -> Self {
+    #[doc(hidden)] // public for the tests of `history`
+    pub fn with_pauses(mut self, changed: Option<Arc<Pauses>>) -> Self {
         self.pauses = changed.unwrap_or(self.pauses);
         self
     }
@@ -375,12 +376,14 @@ impl View {
         self.row(slot).is_some_and(Row::is_outage)
     }
 
-    pub(crate) fn row(&self, slot: Slot) -> Option<&Row> {
+    /// The row in `slot`, which may belong to a target that has since been deleted.
+    pub fn row(&self, slot: Slot) -> Option<&Row> {
         self.rows.get(slot)
     }
 
     /// This view with `changes` applied; `None` removes a row. Each affected chunk is copied once.
-    pub(crate) fn with(
+    #[doc(hidden)] // public for the tests of `history`
+    pub fn with(
         &self,
         version: Version,
         changes: impl IntoIterator<Item = (Slot, Option<Row>)>,

@@ -16,10 +16,10 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::{Duration, Time, Wall};
-use health::history::ledger::{Month, Profile, Record, Span, Spans, Status, Summary, Timelines};
-use health::history::{Ring, TargetHistory, name_of};
 use health::journal::Incident;
 use health::{Row, State, View};
+use history::ledger::{Month, Profile, Record, Span, Spans, Status, Summary, Timelines};
+use history::{Ring, TargetHistory, name_of};
 use tokio::runtime::Handle;
 
 use crate::error::Error;

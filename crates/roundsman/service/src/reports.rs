@@ -17,11 +17,11 @@ use agent::handle::NodeHandle;
 use api::Report;
 use base::{Duration, Wall};
 use config_reader::message;
-use health::history::ledger::{Profile, Span, Status, Timelines};
 use health::journal::{Incident, IncidentKind, Selection};
 use health::text::thousands;
 use health::zone_check_name;
 use health::{Row, View};
+use history::ledger::{Profile, Span, Status, Timelines};
 
 use crate::access::Principal;
 use crate::error::{Error, ErrorKind};

@@ -9,7 +9,7 @@ mod pages;
 
 use base::{Duration, Wall};
 use health::State;
-use health::history::{Defect, Ring, Slice};
+use history::{Defect, Ring, Slice};
 
 use cluster::{Cluster, TARGETS};
 use pages::File;
@@ -127,7 +127,7 @@ impl Run {
         let nodes: Vec<usize> = self.cluster.live.iter().copied().collect();
         let owner = self.cluster.replicas(0)[0];
         match fault {
-            // A standalone node has no other copy. The unit tests of `health::history` cover its
+            // A standalone node has no other copy. The unit tests of `history` cover its
             // damage.
             Fault::ReplaceDisks | Fault::Damage if nodes.len() == 1 => {}
             Fault::ReplaceNodes => {

@@ -4,7 +4,8 @@
 
 use base::{Duration, Slot, Time, Wall};
 use health::MemberState;
-use health::{CheckResult, Input, MemberView, Phases, Recorder, Row};
+use health::{CheckResult, Input, MemberView, Phases, Row};
+use history::Recorder;
 
 use super::{DRAIN, Driver};
 

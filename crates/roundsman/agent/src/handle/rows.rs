@@ -1,8 +1,8 @@
 //! Combines a target's row with this node's own measurements, to get what the node shows.
 
 use base::{Duration, Slot, Time, Wall};
+use health::LastRun;
 use health::alerting::{Kind, Patterns};
-use health::history::LastRun;
 use health::{Observer, Overview, Recency, Row, State, Status, split_zone};
 
 use super::NodeHandle;

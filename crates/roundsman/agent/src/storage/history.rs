@@ -1,4 +1,4 @@
-//! Runs `health::history` with its file on a dedicated thread.
+//! Runs the crate `history` with its file on a dedicated thread.
 //!
 //! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
 //! backups, readiness and shutdown go through [`HistoryHandle`].
@@ -19,12 +19,10 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
-use health::history::ledger::Rosters;
-pub use health::history::name_of;
-use health::history::{
-    HistoryTotals, Note, Question, Replicas, Ring, STALLED, Slice, TargetHistory,
-};
 use health::{Row, View};
+use history::ledger::Rosters;
+pub use history::name_of;
+use history::{HistoryTotals, Note, Question, Replicas, Ring, STALLED, Slice, TargetHistory};
 use net::clock::Clock;
 
 use excerpts::Excerpts;

@@ -7,7 +7,7 @@
 //! that replaces the old one, or commits one transaction. A crash therefore loses nothing. To add a step, append
 //! it to the list.
 //!
-//! The decoders that the steps need are in `health::history::migrations` and `health/src/node/migrations.rs`.
+//! The decoders that the steps need are in `history::migrations` and `health/src/node/migrations.rs`.
 //! `service::migrations` converts buckets to the ledger, which needs the peers.
 
 mod files;

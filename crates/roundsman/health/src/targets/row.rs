@@ -298,7 +298,8 @@ impl Row {
         self.at & SUSPENDED != 0
     }
 
-    pub(crate) fn with_suspended(mut self, is_suspended: bool) -> Self {
+    #[doc(hidden)] // public for the tests of `history`
+    pub fn with_suspended(mut self, is_suspended: bool) -> Self {
         self.at = self.at & !SUSPENDED | if is_suspended { SUSPENDED } else { 0 };
         self
     }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use agent::handle::items::{ApiItems, StoredItem};
 use api::{Incident, IncidentExclusion};
-use health::history::ledger::{Course, Span, Spans};
 use health::journal::IncidentKind;
+use history::ledger::{Course, Span, Spans};
 use net::text::parse_rfc3339;
 
 use crate::format::time;

@@ -8,8 +8,8 @@ use std::collections::btree_map::Entry;
 use base::Wall;
 use health::Row;
 use health::alerting::{Kind, Matcher, Patterns};
-use health::history::ledger::{Span, Spans};
 use health::text::thousands;
+use history::ledger::{Span, Spans};
 use notify::MaintenanceWindow;
 
 use crate::error::Error;

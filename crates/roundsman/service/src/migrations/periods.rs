@@ -4,8 +4,8 @@
 //! outages were, which divides a period at a boundary of the range and recovers the downtime in maintenance.
 
 use base::Wall;
-use health::history::ledger::{Caveat, Caveats, Span, Spans};
-use health::history::{Cell, TargetHistory};
+use history::ledger::{Caveat, Caveats, Span, Spans};
+use history::{Cell, TargetHistory};
 
 use super::plan::{Plan, span_of};
 

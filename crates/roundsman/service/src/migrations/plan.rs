@@ -1,8 +1,8 @@
 //! Chooses the periods of the history that are converted.
 
 use base::Wall;
-use health::history::ledger::Span;
-use health::history::{Ring, Slice, TargetHistory};
+use history::ledger::Span;
+use history::{Ring, Slice, TargetHistory};
 
 /// Consecutive periods from just before a range until now.
 ///

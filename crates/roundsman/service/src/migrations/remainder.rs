@@ -3,8 +3,8 @@
 //! Such a release fills the buckets too, so the periods of an upgrade and of a rollback hold the time of both.
 
 use base::Wall;
-use health::history::ledger::{Course, Figures, Span, Spans};
-use health::history::{Cell, TargetHistory};
+use history::ledger::{Course, Figures, Span, Spans};
+use history::{Cell, TargetHistory};
 
 use super::periods::SLACK;
 use super::plan::span_of;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use base::Wall;
-use health::history::ledger::{Caveat, Phase, Span, Spans, Summary};
+use history::ledger::{Caveat, Phase, Span, Spans, Summary};
 
 use super::periods::{Evidence, Measured, SLACK, measure};
 use super::plan::Plan;

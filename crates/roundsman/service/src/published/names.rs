@@ -8,8 +8,8 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use base::Wall;
 use config::status_page::{Access, StatusPage};
-use health::history::ledger::{Lineup, Roster, Span, Spans};
 use health::{Row, View};
+use history::ledger::{Lineup, Roster, Span, Spans};
 
 use super::public_name;
 

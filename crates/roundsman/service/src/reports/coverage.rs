@@ -1,6 +1,6 @@
 //! How much of a window was observed, and whether pages, badges and tables mention it.
 
-use health::history::ledger::{Caveat, Tally};
+use history::ledger::{Caveat, Tally};
 
 /// A partial result is mentioned if less than this percentage was observed.
 const ENOUGH: f64 = 99.0;

@@ -6,10 +6,8 @@ use std::sync::Arc;
 
 use api::{Report, ReportExclusion, ReportFigures, ReportIncident, ReportRow};
 use base::Wall;
-use health::history::ledger::{
-    Caveat, Caveats, Course, Figures, Outage, Profile, Span, Status, Tally,
-};
 use health::journal::Incident;
+use history::ledger::{Caveat, Caveats, Course, Figures, Outage, Profile, Span, Status, Tally};
 
 use super::request::{MILLION, Request};
 use crate::format::strings;

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use agent::handle::NodeHandle;
 use api::{Report, ReportNotice, ReportPage};
 use config::status_page::StatusPage;
-use health::history::ledger::{Course, Profile, Span};
 use health::text::thousands;
+use history::ledger::{Course, Profile, Span};
 
 use super::ROWS_MAX;
 use super::draft::Draft;

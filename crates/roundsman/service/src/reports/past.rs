@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use base::Wall;
 use health::View;
-use health::history::ledger::{Course, Span, Spans, Status, Timelines};
+use history::ledger::{Course, Span, Spans, Status, Timelines};
 
 use crate::incidents::exclusions::Exclusions;
 

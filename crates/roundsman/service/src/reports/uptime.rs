@@ -9,9 +9,9 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use agent::storage::history::slice;
 use base::{Duration, Wall};
-use health::history::ledger::{Caveat, Course, Figures, Span};
-use health::history::{Ring, Slice, SlowestCheck, Sum, TargetHistory};
 use health::{Push, Row, State, View};
+use history::ledger::{Caveat, Course, Figures, Span};
+use history::{Ring, Slice, SlowestCheck, Sum, TargetHistory};
 
 use super::coverage::Coverage;
 use super::past::Past;

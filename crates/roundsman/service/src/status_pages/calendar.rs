@@ -2,7 +2,7 @@
 
 use base::Wall;
 use config::status_page::StatusPage;
-use health::history::ledger::Span;
+use history::ledger::Span;
 use jiff::civil::Date;
 
 use super::dates;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use base::{Duration, Time, hash64};
 use health::View;
-use health::history::ledger::{Course, Figures, Span, Spans};
+use history::ledger::{Course, Figures, Span, Spans};
 
 use super::calendar::Calendar;
 use super::services::{Service, Services};

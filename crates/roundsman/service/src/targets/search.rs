@@ -5,8 +5,8 @@ use std::cell::LazyCell;
 
 use agent::handle::NodeHandle;
 use base::Time;
-use health::history::ledger::Profile;
 use health::{Audience, CheckResult, Push, Row, State};
+use history::ledger::Profile;
 
 use super::alerts::has_warning;
 use super::failure::error_of;

@@ -8,10 +8,10 @@ use base::{Duration, Slot, Time, Wall};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use health::alerting::{AlertStatus, Standing};
-use health::history::ledger::{Month, Profile, Record, Span, Summary};
-use health::history::{Note, Seen, Terms, name_of};
 use health::notice::{Change, Impact, Notices, Progress, Update};
 use health::{Definition, OpenRow, ProbeSpec, Reason, Source, State, Status, View};
+use history::ledger::{Month, Profile, Record, Span, Summary};
+use history::{Note, Seen, Terms, name_of};
 use net::text::rfc3339;
 use serde_json::{Value, json};
 

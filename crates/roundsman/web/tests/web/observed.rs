@@ -3,7 +3,7 @@
 use axum::Router;
 use base::Wall;
 use health::Status;
-use health::history::ledger::{Profile, Span};
+use history::ledger::{Profile, Span};
 use roundsman_web as web;
 
 use crate::schema::{get, read};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::{Slot, Wall};
-use health::history::ledger::{Month, Profile, Record, Span};
 use health::{OpenRow, Source};
+use history::ledger::{Month, Profile, Record, Span};
 use serde_json::json;
 
 use crate::browser::{browser, serve};

@@ -5,10 +5,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use base::Wall;
-use health::history::ledger::{
+use history::ledger::{
     Caveat, Caveats, Figures, Month, Profile, Record, Span, Spans, Summary, Tally, Timelines,
 };
-use health::history::{Cell, TargetHistory, name_of};
+use history::{Cell, TargetHistory, name_of};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;

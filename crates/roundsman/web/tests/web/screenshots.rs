@@ -6,7 +6,7 @@ use std::path::Path;
 use base::Wall;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use health::history::ledger::Month;
+use history::ledger::Month;
 use serde_json::json;
 use testkit::browser::{Browser, artifacts};
 use testkit::wait_until;

@@ -8,9 +8,9 @@ use agent::handle::NodeHandle;
 use axum::Router;
 use base::{Duration, Slot, Wall};
 use health::alerting::Warning;
-use health::history::ledger::{Month, Phase, Record, Span, Summary};
-use health::history::{Ring, name_of};
 use health::{CheckResult, Outcome, Reason, State};
+use history::ledger::{Month, Phase, Record, Span, Summary};
+use history::{Ring, name_of};
 use serde_json::{Value, json};
 
 use crate::browser::{browser, serve};

@@ -9,8 +9,8 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use base::{Duration, Slot, Wall};
 use health::State;
-use health::history::ledger::{self, Month, Profile, Span};
-use health::history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
+use history::ledger::{self, Month, Profile, Span};
+use history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
 use roundsman_web as web;
 use serde_json::Value;
 

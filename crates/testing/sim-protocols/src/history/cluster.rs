@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Rng, Slot, Wall, hash64};
 use health::State;
-use health::history::{
+use history::{
     Defect, History, HistoryTotals, Input, Layout, Note, Question, Ring, Seen, Slice,
     TargetHistory, Terms,
 };

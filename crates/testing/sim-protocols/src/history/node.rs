@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::{Time, Wall, Way};
-use health::history::{History, Input, Output, TargetHistory};
+use history::{History, Input, Output, TargetHistory};
 use world::{Effect, Host, Node};
 
 /// 2026-01-01, which is in the middle of one of the history's weekly periods.

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::Rng;
-use health::history::{Broken, Pages};
+use history::{Broken, Pages};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct File(Arc<Mutex<Content>>);

@@ -1,7 +1,7 @@
 //! The invariants of the uptime history, and a planted defect for each.
 
 use base::Duration;
-use health::history::Defect;
+use history::Defect;
 use sim_protocols::history::{Fault, Invariant, run};
 
 #[test]

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
+use health::LastRun;
 use health::MemberState;
 use health::alerting::AlertStatus;
-use health::history::LastRun;
 use health::{LogEvent, Observer, Reach, Reason, Recency, Row, split_zone};
 
 use super::Cluster;

@@ -1,7 +1,7 @@
 //! Bugs that are planted to prove that a checker detects them.
 
 use base::{Duration, Slot};
-use health::{CheckResult, InconclusiveReason, Input, Key, Output, Reason, Write, history};
+use health::{CheckResult, InconclusiveReason, Input, Key, Output, Reason, Write};
 
 use super::Cluster;
 use super::process::Message;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Slot, Time, Wall};
-use health::history::ledger::{Archive, Folder, Ledger, Month, Span, Timelines};
-use health::history::{Broken, History, Input, LastRun, Output, Pages, Replicas};
-use health::{CheckResult, Phase, Phases, Recorder};
+use health::{CheckResult, LastRun, Phase, Phases};
+use history::ledger::{Archive, Folder, Ledger, Month, Span, Timelines};
+use history::{Broken, History, Input, Output, Pages, Recorder, Replicas};
 
 use super::Cluster;
 use crate::record::Uptime;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Origin, Rng, Time, Version, Wall, hash64};
-use health::history::ledger::Ledger;
 use health::{Batch, ClusterConfig, Config, Input, Node};
+use history::ledger::Ledger;
 use links::Router;
 use world::{Disk, EPOCH_MS, Host};
 

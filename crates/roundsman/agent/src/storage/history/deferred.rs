@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use base::{Duration, hash64};
-use health::history::{BLOCK, Broken, Pages};
+use history::{BLOCK, Broken, Pages};
 
 pub(super) const SHARED_MEMORY: &str = "/dev/shm";
 const DEFER_FOR: Duration = Duration::from_mins(5);

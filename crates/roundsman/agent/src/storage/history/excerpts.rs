@@ -8,7 +8,7 @@ use std::io;
 use std::sync::{Mutex, PoisonError};
 
 use base::{Duration, Time};
-use health::history::ledger::{Excerpt, Month, Status, Texts, Timelines};
+use history::ledger::{Excerpt, Month, Status, Texts, Timelines};
 
 /// An excerpt is dropped this long after its pass. That frees the targets that are no longer requested.
 const LIFETIME: Duration = Duration::from_mins(10);

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
 use base::Wall;
-use health::history::{Export, Replicas, Ring, STALLED, Slice, TargetHistory};
 use health::{Row, View};
+use history::{Export, Replicas, Ring, STALLED, Slice, TargetHistory};
 use tokio::runtime::Handle;
 
 use super::inbox::Command;

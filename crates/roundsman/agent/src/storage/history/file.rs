@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use base::{Duration, Wall};
-use health::history::{Broken, History, Pages, is_history};
+use history::{Broken, History, Pages, is_history};
 
 use super::deferred::{Deferred, SHARED_MEMORY};
 use crate::storage::backup::Piece;

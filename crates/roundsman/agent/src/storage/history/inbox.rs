@@ -8,8 +8,8 @@ use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Time, Wall};
-use health::history::ledger::Ledger;
-use health::history::{Export, Message, Note, Question};
+use history::ledger::Ledger;
+use history::{Export, Message, Note, Question};
 use net::clock::Clock;
 use tokio::sync::oneshot;
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
 use base::Duration;
-use health::history::ledger::{Archive, Folder, Ledger, Month, Roster, Span, Status, Timelines};
-use health::history::{Pages, STALLED};
+use history::ledger::{Archive, Folder, Ledger, Month, Roster, Span, Status, Timelines};
+use history::{Pages, STALLED};
 
 use super::file::HistoryFile;
 use super::inbox::{Command, Job};

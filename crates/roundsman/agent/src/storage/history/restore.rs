@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use base::Wall;
-use health::history::{Broken, Merged, Pages, merge};
+use history::{Broken, Merged, Pages, merge};
 
 use super::file::{FILE, STAND_IN};
 use crate::storage::migrations;

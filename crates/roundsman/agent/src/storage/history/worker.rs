@@ -8,8 +8,8 @@ use std::thread::JoinHandle;
 
 use base::{Duration, Time, Wall};
 use health::Placement;
-use health::history::ledger::Ledger;
-use health::history::{History, HistoryTotals, Input, Output, Question, Replicas};
+use history::ledger::Ledger;
+use history::{History, HistoryTotals, Input, Output, Question, Replicas};
 
 use super::inbox::{Command, Inbox, Readers};
 use super::ledger::Files;

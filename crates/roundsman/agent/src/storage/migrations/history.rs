@@ -8,8 +8,8 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use base::Wall;
-use health::history::Broken;
-use health::history::migrations;
+use history::Broken;
+use history::migrations;
 use ring::digest::{Context, SHA256};
 
 use super::files;

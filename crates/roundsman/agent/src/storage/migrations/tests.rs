@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::Command;
 
-use health::history::{History, Input};
+use ::history::{History, Input};
 use tempfile::TempDir;
 
 use super::*;

@@ -21,7 +21,7 @@ use crate::alerts::{
     Kind, Matcher, OpenAlert, Quieting, STEPS, Silence, Subject, after, fault_id, node_id,
     zone_as_node,
 };
-use crate::history::journal::{IncidentKind, Topic};
+use crate::journal::{IncidentKind, Topic};
 
 /// How long an acknowledgement lasts, so that a forgotten incident is notified again.
 const ACKNOWLEDGEMENT_LASTS: Duration = Duration::from_hours(7 * 24);

@@ -71,8 +71,8 @@ fn down(periods: &[Period]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use health::history::Sum;
-    use health::history::ledger::{Figures, Span};
+    use history::Sum;
+    use history::ledger::{Figures, Span};
 
     use super::*;
 

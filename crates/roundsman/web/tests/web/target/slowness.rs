@@ -5,8 +5,8 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use axum::Router;
 use base::{Duration, Slot, Wall};
-use health::history::{Note, Seen};
 use health::{CheckResult, Outcome, Phase, Phases, State};
+use history::{Note, Seen};
 use net::text::rfc3339;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use base::{Duration, Wall};
 use health::Phase;
-use health::history::Ring;
+use history::Ring;
 use maud::{Html, html};
 use net::text::rfc3339;
 use service::reports::uptime::Uptime;

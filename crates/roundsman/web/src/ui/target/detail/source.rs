@@ -2,8 +2,8 @@
 
 use base::{Duration, Wall};
 use health::CheckResult;
-use health::history::SlowestCheck;
-use health::history::ledger::Span;
+use history::SlowestCheck;
+use history::ledger::Span;
 use service::reports::uptime::{History, Period, Uptime};
 use service::targets::detail::TargetDetails;
 

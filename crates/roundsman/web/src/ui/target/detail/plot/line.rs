@@ -3,8 +3,8 @@
 //! The line is interrupted only where the target had no response time: in an outage, or without data.
 
 use health::CheckResult;
-use health::history::ledger::Span;
 use health::text::millis;
+use history::ledger::Span;
 use serde::Serialize;
 
 use super::series::Series;

@@ -5,9 +5,9 @@
 
 use base::Wall;
 use health::CheckRecord;
-use health::history::Ring;
-use health::history::ledger::Span;
 use health::text::whole_millis;
+use history::Ring;
+use history::ledger::Span;
 use service::reports::uptime::{Period, Uptime};
 
 use crate::ui::target::detail::source::{KnownChecks, Source};

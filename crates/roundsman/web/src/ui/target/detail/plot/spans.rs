@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::Incident;
 use health::CheckResult;
 use health::alerting::Silence;
-use health::history::{Ring, ledger};
+use history::{Ring, ledger};
 use net::text::parse_rfc3339;
 use serde::Serialize;
 use service::format::format_percent;
