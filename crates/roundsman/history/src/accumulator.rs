@@ -1,8 +1,7 @@
 //! Accumulates the period in progress for one target that this node owns.
 //!
-//! Time counts as up or down only while a recent check result confirms the state. After the last result
-//! expires, time is *unobserved*. A pause, a dead checker or a partition therefore counts neither as up nor
-//! as down.
+//! Time counts as up or down only while a recent check result confirms the state. A pause, a dead checker or a
+//! partition is therefore unobserved.
 
 mod compact;
 
@@ -15,7 +14,7 @@ use crate::ring::Ring;
 use crate::step::Step;
 use compact::{Counted, OptionalWall};
 
-/// The settings needed to record a target's history.
+/// The settings by which the history counts a target's results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
     /// The hash of the target's name.
@@ -36,11 +35,10 @@ pub struct Seen {
     pub state: State,
     /// How long the check took; `None` unless it passed.
     pub passed: Option<Duration>,
-    /// How long each phase of the check took.
     pub phases: Phases,
     /// Whether the result counts towards uptime, which requires a conclusive check outside maintenance.
     pub counts: bool,
-    /// No result is expected: the target is in maintenance, or waits for its first heartbeat.
+    /// *Excused* time counts as neither up nor down: the target is in maintenance, or waits for its first heartbeat.
     pub is_excused: bool,
 }
 
@@ -55,7 +53,6 @@ pub(crate) struct Accumulator {
     is_owner: bool,
     /// The last check does not count towards uptime: it was inconclusive or during maintenance.
     is_excluded: bool,
-    /// The last check passed.
     has_passed: bool,
     /// When the state inherited from the previous owner expires. Time in that state is not counted yet. If
     /// the target's history has recent data, `trust` moves this value to `until`, which starts the count.
@@ -115,7 +112,6 @@ impl Accumulator {
         }
     }
 
-    /// Applies the settings of an edited target.
     pub(crate) fn set_terms(&mut self, terms: Terms) {
         self.good_for_ns = nanos(terms.good_for);
         self.content_ns = nanos(terms.content);
@@ -260,7 +256,6 @@ impl Accumulator {
         self.has_passed && self.state == State::Up && now < self.until
     }
 
-    /// Records a change of state.
     pub(crate) fn turned(&mut self, at: Wall, to: State) {
         self.advance(at.max(self.at));
         self.enter(to);
@@ -305,7 +300,6 @@ impl Accumulator {
         self.saved_at = Some(self.at).into();
     }
 
-    /// This node's observations in this period.
     fn cell(&self) -> Cell {
         let (points, checks) = self.content;
         let score = (points * 127 + checks / 2).checked_div(checks);

@@ -20,8 +20,7 @@ pub(crate) const GROUP: usize = 83;
 pub(crate) type Entries = [[u8; BYTES]; GROUP];
 pub(crate) const EMPTY: Entries = [[0; BYTES]; GROUP];
 
-/// What a block holds. A *cell* is one target's observations in one period. `Names` blocks sort before
-/// `Cells` blocks, so a target's name is written before its cells.
+/// What a block holds. `Names` blocks sort before `Cells` blocks, so a target's name is written before its cells.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Key {
     /// An unused block. Unused blocks get this key on disk, so that a block of zeros always means damage.

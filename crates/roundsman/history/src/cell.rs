@@ -1,4 +1,4 @@
-//! The observations of one target in one period, stored in twelve bytes.
+//! Merges and sums [`Cell`]s, and stores each in twelve bytes.
 //!
 //! Two nodes' copies of a cell are merged by taking the larger observed time and the larger downtime. Merges
 //! can be repeated in any order. They count nothing twice and never drop an outage.
@@ -55,13 +55,11 @@ impl Cell {
         self.up_ms as u64 + self.down_ms as u64
     }
 
-    /// Whether no time was observed.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.up_ms == 0 && self.down_ms == 0
     }
 
-    /// The longest response time.
     pub(crate) const fn longest(&self) -> Step {
         self.steps[RANKS.len() - 1]
     }
@@ -189,7 +187,6 @@ fn tag(ring: Ring, period: u32) -> u8 {
     (period / ring.count()) as u8
 }
 
-/// The aggregate of several periods.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Sum {
     /// How long the target was up, in milliseconds.
@@ -206,7 +203,6 @@ pub struct Sum {
 }
 
 impl Sum {
-    /// Aggregates these cells.
     pub fn of(cells: impl IntoIterator<Item = Cell>) -> Self {
         let mut sum = Self::default();
         for cell in cells {

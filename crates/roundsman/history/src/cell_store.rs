@@ -1,9 +1,7 @@
-//! Stores the cells of all targets. A *cell* holds one target's observations in one period, and a *ring* is
-//! the cells of one resolution, such as hours. A *roll-up* sums short periods into longer ones.
+//! Stores the [`Cell`]s of all targets, and rolls short periods up into longer ones.
 //!
-//! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a
-//! new one. A clock jump of any size therefore uses up one spare period per ring and deletes
-//! nothing.
+//! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a new one.
+//! A clock jump of any size therefore uses up one spare period per ring and deletes nothing.
 
 mod slowest;
 

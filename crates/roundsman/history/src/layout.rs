@@ -1,4 +1,4 @@
-//! A lookup table of each target's *replicas*: the nodes that keep its history.
+//! A lookup table of each target's [`Replicas`](crate::Replicas).
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ pub struct Layout {
     pub(crate) is_joined: bool,
     /// Whether at most half of the members respond, including this node.
     pub(crate) is_cut_off: bool,
-    /// This node's zone.
     pub(crate) zone: Arc<str>,
     /// The names of the other live nodes, sorted.
     pub(crate) peers: Vec<Arc<str>>,

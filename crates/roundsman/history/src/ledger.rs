@@ -1,6 +1,6 @@
 //! The ledger: when each target existed, with which labels, and when it was up, down or in maintenance.
 //!
-//! Every figure of uptime comes from it. Each process appends the changes that it observes to its own *log*
+//! Every figure of uptime comes from it. Each process appends the changes that it observes to its own log
 //! (`log.rs`). The first node also lists the targets (`catalog.rs`) and the services of status pages (`roster.rs`).
 //! Every node keeps all logs (`gossip.rs`) in one file per month (`archive.rs`). No record is ever changed, so a
 //! finished period has one answer on every node.
@@ -173,7 +173,6 @@ impl Ledger {
         self.retention = months;
     }
 
-    /// The stored chunks.
     pub const fn archive(&mut self) -> &mut Archive {
         &mut self.archive
     }
@@ -395,7 +394,6 @@ impl Ledger {
         }
     }
 
-    /// Does the work that is due.
     pub(crate) fn work(&mut self) {
         let now = self.now;
         if let Some(joined_at) = self.joined_at.filter(|_| !self.is_ready) {

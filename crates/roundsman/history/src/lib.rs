@@ -3,11 +3,10 @@
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
 //! [`History::deadline`]. A target's owner writes the exact times of its changes to the ledger (`phases.rs`).
 //!
-//! A [`Cell`] holds one target's observations in one period. The owner records the cells (`record.rs`) in a file
-//! (`cell_store.rs`), and its standbys keep copies (`replication.rs`). These nodes are the target's *replicas*, and a
-//! query merges their copies (`query.rs`). Cells also have the time up and down, which weights their percentiles and
-//! decides merges. Each hour also keeps its slowest check (`slowest.rs`). The caller provides the files and the
-//! network. See `docs/internals/history.md`.
+//! The [`Recorder`] turns a node's outputs into inputs. The owner records [`Cell`]s (`record.rs`) in a file
+//! (`cell_store.rs`), the other [`Replicas`] keep copies (`replication.rs`), and a query merges these (`query.rs`).
+//! Cells also have the time up and down, which weights their percentiles and decides merges. Each hour also keeps
+//! its slowest check (`slowest.rs`). The caller provides the files and the network. See `docs/internals/history.md`.
 
 mod accumulator;
 mod block;
@@ -70,7 +69,6 @@ pub fn name_of(target: &str) -> u64 {
     base::hash64(target.as_bytes())
 }
 
-/// An input to a node's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// Events of this node's targets, in order.
@@ -79,7 +77,6 @@ pub enum Input {
     Received(Arc<str>, Vec<u8>),
     /// A query from this node's API.
     Request(Question),
-    /// The current members and replicas.
     Layout(Layout),
     /// The driver sends this every second to record that the node is running. The flag is true if each of the
     /// node's targets that is up has a recent result.
@@ -94,7 +91,6 @@ pub enum Input {
     Checkpoint,
 }
 
-/// An output for the driver to act on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Send a message to the peer with this name. It may be lost.
@@ -106,7 +102,6 @@ pub enum Output {
 /// The state of a node's history, for metrics, readiness and shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HistoryTotals {
-    /// The number of targets in the history file.
     pub targets: usize,
     /// The number of failed reads and writes of the history file.
     pub failures: u64,
@@ -344,7 +339,6 @@ impl History {
             .map(|due| due.max(self.now))
     }
 
-    /// The current state.
     #[must_use]
     pub fn totals(&self) -> HistoryTotals {
         let pager = &self.cell_store.pager;

@@ -11,7 +11,6 @@ use crate::{Broken, History, Pages, Ring, is_history, last_run};
 /// A time from its start to its end.
 type Span = (Wall, Wall);
 
-/// The result of a merge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Merged {
     /// The number of damaged or missing blocks in the backup.

@@ -15,11 +15,8 @@ use crate::slowest::{self, Slowest};
 pub struct Record {
     /// The hash of the target's name.
     pub name: u64,
-    /// The resolution, which determines the period's length.
     pub ring: Ring,
-    /// The period's number.
     pub period: u32,
-    /// The observations in that period.
     pub cell: Cell,
 }
 
@@ -41,7 +38,6 @@ impl Record {
 /// A range of periods in one ring: the first and the last period, inclusive.
 pub type Slice = (Ring, u32, u32);
 
-/// A history message between nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     /// Cells to store.

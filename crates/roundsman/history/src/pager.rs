@@ -13,9 +13,7 @@ use crate::{Defect, Ring, Slowest, TargetHistory};
 
 /// Persistent storage with random access. Bytes that were never written read as zeros.
 pub trait Pages: std::fmt::Debug + Send {
-    /// Reads bytes at this offset.
     fn read(&mut self, at: u64, into: &mut [u8]) -> Result<(), Broken>;
-    /// Writes bytes at this offset.
     fn write(&mut self, at: u64, bytes: &[u8]) -> Result<(), Broken>;
     /// The length in bytes.
     fn size(&self) -> u64;

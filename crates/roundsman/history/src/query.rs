@@ -20,7 +20,6 @@ pub type TargetHistory = BTreeMap<(Ring, u32), Cell>;
 /// A request for the history of some targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Question {
-    /// Identifies the request, and is returned with the result.
     pub number: u64,
     /// The targets' name hashes, each with the peers to query. At most [`Question::targets_max`] entries.
     pub targets: Vec<(u64, Vec<Arc<str>>)>,

@@ -1,4 +1,4 @@
-//! Turns the check results of this node's targets into stored cells (one summary per target and period).
+//! Turns the check results of this node's targets into stored cells.
 //!
 //! The period in progress is saved and replicated every minute, at each change of state and when
 //! the target moves, so a crash cannot lose an outage.
@@ -174,7 +174,6 @@ impl History {
         }
     }
 
-    /// Closes the periods that have ended by `wall`.
     pub(crate) fn close_ended_periods(&mut self, wall: Wall) {
         let period = Ring::Minutes.period_at(wall);
         if is_set_back(Ring::Minutes.start(self.period), wall) {

@@ -1,15 +1,7 @@
-//! Turns a node's outputs into [`Note`]s for the uptime history.
+//! Turns a node's outputs into [`Note`]s for the history.
 //!
-//! The agent and the simulator share it, so both count the same time as up and as down. Only a
-//! target's *owner*, the node that checks it, records its uptime. So besides each check result, the
-//! notes say when this node gains a target (a *takeover*) and when it loses one.
-//!
-//! Time is *excused* if it counts as neither up nor down, as during a maintenance window. After the
-//! window, a target that is still shown as down is *held*: its time stays excused until a new check
-//! has failed.
-//!
-//! A *slot* is a target's index on this node, and its *row* holds its definition and status. The
-//! *view* is the copy of the rows that readers see, which lags behind until changes are on disk.
+//! The agent and the simulator share it, so both count the same time as up and as down. Only a target's owner
+//! records its uptime, so the notes also say when this node gains or loses a target.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +40,7 @@ struct Ownership {
 }
 
 /// Whether a target is held after a maintenance window, and what its checks have shown since. While
-/// it is held, the view still shows its old outage.
+/// it is held, the view still shows its old outage, and its time stays excused until a new check has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Hold {
     /// The target is not held, or a new failure has confirmed its outage.
@@ -96,7 +88,6 @@ fn apdex_threshold(definition: &Definition) -> Duration {
         .unwrap_or(APDEX_THRESHOLD)
 }
 
-/// The settings by which the history counts a target's results.
 fn terms_of(definition: &Definition) -> Terms {
     // A result counts for uptime until the target would be reported as stale, which allows for one
     // missed check.
@@ -106,13 +97,6 @@ fn terms_of(definition: &Definition) -> Terms {
         good_for: one_missed_check + longest_wait_for_result(definition),
         content: apdex_threshold(definition),
     }
-}
-
-/// Whether a target is in a maintenance window or held after one, judged without a new check
-/// result.
-fn is_maintained_or_held(node: &Node, row: &Row, is_maintained: &impl Fn(&Row) -> bool) -> bool {
-    let has_new_failure = false;
-    node.is_held_after_maintenance(row.slot, has_new_failure) || is_maintained(row)
 }
 
 /// A target's row as readers see it. Slots are reused, so this returns `None` if the view still
@@ -146,7 +130,6 @@ impl Recorder {
         self.notes.push(Note::Gone(slot));
     }
 
-    /// Records a change of state.
     pub fn transition(&mut self, event: &Event) {
         let transition = event.transition;
         let to = state_for_uptime(transition.to, transition.reason == Reason::Unconfirmed);
@@ -185,7 +168,6 @@ impl Recorder {
             state_for_uptime(row.state(), row.is_outage())
         };
 
-        // *Excused* time counts as neither up nor down.
         let is_excused =
             is_outage_unconfirmed || is_maintained(row) || row.awaits_first_heartbeat();
         let is_conclusive = matches!(result, CheckResult::Passed | CheckResult::Failed(_));
@@ -211,15 +193,10 @@ impl Recorder {
         is_maintained: &impl Fn(&Row) -> bool,
     ) {
         let was_queued = self.maybe_moved.remove(&slot);
-        if was_queued || self.is_noted_as_not_owned(slot) {
+        let noted = self.noted_ownership.get(&slot);
+        if was_queued || noted.is_some_and(|noted| !noted.is_owner) {
             self.note_ownership_change(node, slot, at, is_maintained);
         }
-    }
-
-    fn is_noted_as_not_owned(&self, slot: Slot) -> bool {
-        self.noted_ownership
-            .get(&slot)
-            .is_some_and(|noted| !noted.is_owner)
     }
 
     /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
@@ -265,7 +242,10 @@ impl Recorder {
         };
         noted.is_owner = is_owner;
 
-        let counts_uptime = is_owner && !is_maintained_or_held(node, row, is_maintained);
+        let has_new_failure = false;
+        let counts_uptime = is_owner
+            && !node.is_held_after_maintenance(row.slot, has_new_failure)
+            && !is_maintained(row);
         self.notes.push(if counts_uptime {
             // A new owner has no result yet, so it trusts the state that the previous one left.
             let inherited_state = state_for_uptime(row.state(), row.is_outage());
@@ -283,7 +263,6 @@ impl Recorder {
         self.is_urgent || self.notes.len() >= limit
     }
 
-    /// Removes and returns the notes.
     pub fn take(&mut self) -> Vec<Note> {
         self.is_urgent = false;
         std::mem::take(&mut self.notes)

@@ -1,7 +1,4 @@
 //! Chooses the nodes that keep a target's history.
-//!
-//! These *replicas* are the target's owner and standbys. A target that `from` restricts to some zones also
-//! has a replica outside them, so that its history stays readable if those zones are lost or disconnected.
 
 use std::sync::Arc;
 
@@ -11,7 +8,10 @@ use ownership::{Member, Standing, TOP, order};
 use crate::{Layout, Slice, TargetHistory, mark_partial, name_of};
 use health::{MemberState, Row, View};
 
-/// The replicas of the targets in one view.
+/// The nodes that keep the history of each target in one view: its owner and standbys.
+///
+/// A target that `from` restricts to some zones also has a replica outside them, so that its history stays
+/// readable if those zones are lost or disconnected.
 #[derive(Debug)]
 pub struct Replicas<'a> {
     view: &'a View,

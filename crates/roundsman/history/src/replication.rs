@@ -1,7 +1,7 @@
 //! Keeps the history of each target on its owner and standbys.
 //!
 //! Replication is push-based. When a target's replicas change or one restarts, each node that holds the
-//! target's history sends an *offer*: one checksum per ring (resolution). The replica requests the rings that
+//! target's history sends an *offer*: one checksum per ring. The replica requests the rings that
 //! differ. New cells are sent without an offer. Only one request per peer is in flight, and it is repeated
 //! until it is acknowledged, which also paces a large copy. Each response says whether its sender has more to
 //! send, so a new replica knows when its copy is complete.

@@ -1,4 +1,4 @@
-//! The four resolutions of uptime history, called *rings*, with their period lengths and retention.
+//! The four resolutions of the buckets, with their period lengths and retention.
 
 use base::{Duration, Wall};
 
@@ -84,7 +84,6 @@ impl Ring {
         (self <= Self::Hours).then(|| Self::Hours.period_at(self.start(period)))
     }
 
-    /// When a period begins.
     #[must_use]
     pub fn start(self, period: u32) -> Wall {
         Wall(i64::from(period) * self.period_ms())

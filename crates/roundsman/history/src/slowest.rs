@@ -56,7 +56,6 @@ impl Scale {
 pub struct SlowestCheck {
     /// When its result arrived, to the second.
     pub at: Wall,
-    /// How long it took.
     pub took: Duration,
     /// How long each phase took; `None` if the probe does not measure phases.
     pub phases: Option<Phases>,

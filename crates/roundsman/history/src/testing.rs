@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use model::{Definition, ProbeSpec};
 
-/// A target with default settings and an interval of ten seconds.
 pub(crate) fn definition(name: &str) -> Arc<Definition> {
     Arc::new(Definition {
         confirm: 0,

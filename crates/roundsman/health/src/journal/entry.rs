@@ -1,4 +1,4 @@
-//! The entries of the journal, and their encoding. A *record* is one value of the store, with one or more entries.
+//! The entries of the journal, and their encoding.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::targets::{get_state, is_outage, state_number};
 const TEXT_MAX: usize = 8 << 10;
 const VOTES_MAX: usize = 32;
 
-/// Identifies a record. Records sort by the time of writing.
+/// Identifies a *record*: one value of the store, with one or more entries. Records sort by the time of writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordId {
     pub(super) at: Wall,
@@ -70,29 +70,23 @@ pub struct Entry {
     pub outage: Wall,
     /// The number of the status's transition; 0 for a notification or an acknowledgement.
     pub number: u32,
-    /// When the fact occurred.
     pub at: Wall,
-    /// What happened.
     pub fact: Fact,
 }
 
-/// What happened during an outage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
     /// The outage began, or its cause or its votes changed.
     Failing(Observation),
     /// The outage ended with a change to this state, for this reason.
     Ended(State, Reason),
-    /// A sink accepted a notification.
     Notified(Notification),
-    /// An operator acknowledged the outage.
     Acknowledged(Acknowledgement),
 }
 
 /// How a target failed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Observation {
-    /// The kind of failure.
     pub reason: Reason,
     /// The cause of an incident that is not an outage, in place of `reason`.
     pub summary: Option<Arc<str>>,
@@ -109,9 +103,7 @@ pub struct Observation {
 /// A delivered notification.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notification {
-    /// The sink's name.
     pub sink: Arc<str>,
-    /// Whether it reported the end of the outage.
     pub is_recovery: bool,
     /// The key of the incident's group at this sink. A stored entry may lack it.
     pub group: Option<u64>,
@@ -139,10 +131,8 @@ impl Notification {
     }
 }
 
-/// An operator's acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {
-    /// The operator's name.
     pub by: Arc<str>,
     /// The operator's comment, which may be empty.
     pub comment: Arc<str>,

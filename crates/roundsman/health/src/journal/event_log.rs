@@ -1,7 +1,7 @@
-//! The component that numbers the state changes of targets, also across restarts.
+//! Numbers the state changes of targets, also across restarts.
 //!
-//! Each node numbers the events that it emits and keeps the last [`KEPT`] in a ring buffer on disk. A reader
-//! that resumes after a restart therefore sees each event exactly once. Serving readers is the agent's job.
+//! The last [`KEPT`] events are in a circular buffer on disk, so a reader that resumes after a restart sees each
+//! exactly once. Serving readers is the agent's job.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -15,7 +15,6 @@ use crate::context::Context;
 use crate::targets::encoding;
 use crate::targets::{Row, StatusEntry};
 
-/// How many events are kept.
 pub(crate) const KEPT: u64 = 8_192;
 /// A new node emits events only for state changes at most this many milliseconds before its boot. Nodes that
 /// start together then miss no events, but a node that joins later does not report old changes as new.
@@ -50,7 +49,6 @@ pub(crate) enum Effect {
     Publish(Event),
 }
 
-/// Numbers events and keeps the latest ones on disk.
 #[derive(Debug)]
 pub(crate) struct EventLog {
     /// The number of the latest event. `written` is the latest event number that was handed to the disk.
@@ -86,7 +84,7 @@ impl EventLog {
         has_changed.then(|| Write::Set(Key::Origin, encoding::encode_version(self.version)))
     }
 
-    /// Numbers an event and appends it to the ring buffer on disk.
+    /// Numbers an event and appends it to the circular buffer on disk.
     fn emit_event(&mut self, mut event: Event) {
         if !is_zone_check(&event.target) {
             self.version.seq += 1;
@@ -175,7 +173,7 @@ impl EventLog {
         self.emit_event(event.expect("a change is among the recent ones"));
     }
 
-    /// Replays past events at boot. Events from the ring buffer keep their numbers, and other transitions
+    /// Replays past events at boot. Events from the circular buffer keep their numbers, and other transitions
     /// found in statuses get lower numbers.
     pub(crate) fn replay(&mut self, cx: &Context<'_>, mut stored: Vec<Event>) {
         stored.sort_unstable_by_key(|event| event.transition.seq);

@@ -12,7 +12,6 @@ use crate::targets::is_outage;
 /// One outage of a target, or an incident of another [`IncidentKind`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incident {
-    /// What kind of incident this is.
     pub kind: IncidentKind,
     /// The name of the target, node or zone.
     pub target: Arc<str>,
@@ -37,7 +36,6 @@ pub struct Incident {
 pub enum Ending {
     /// The target passed its checks again, or the node, zone or path returned.
     Recovered,
-    /// The target was paused.
     Paused,
     /// The target was deleted, the node was removed, or no target needs the zone any more.
     Deleted,

@@ -58,7 +58,6 @@ impl Selection {
 }
 
 impl Incident {
-    /// The incident's position in a list.
     #[must_use]
     pub fn cursor(&self) -> Cursor {
         let rest = match self.kind {

@@ -1,7 +1,7 @@
 //! Chooses the records to delete when the journal exceeds its bounds.
 //!
-//! A record is charged to its *owner*: one target, or [`RecordId::MIXED`] if it is shared. The owner that uses
-//! the most pays for new records, so a noisy target displaces its own. Nothing here depends on the clock.
+//! The owner with the largest [`Usage`] pays for new records, so a noisy target displaces its own.
+//! Nothing here depends on the clock.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,6 +105,7 @@ struct Pool {
     bytes: usize,
 }
 
+/// The records that are charged to one *owner*: a target, or [`RecordId::MIXED`] if they are shared.
 #[derive(Debug, Default)]
 struct Usage {
     ids: BTreeSet<RecordId>,

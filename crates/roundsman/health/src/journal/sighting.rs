@@ -1,6 +1,4 @@
 //! The entries about incidents that no status records: gaps, lost nodes, lost zones and uplink losses.
-//!
-//! A *sighting* is such an incident as one node has observed it. Readers join the sightings that overlap.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,7 +39,6 @@ impl Topic {
     }
 }
 
-/// Why an incident occurred.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cause {
     summary: Arc<str>,
@@ -172,7 +169,9 @@ impl SightingEntry {
     }
 }
 
-/// The sum of a sighting's entries, which does not depend on their order.
+/// An incident as one node has observed it. Readers join the sightings that overlap.
+///
+/// It is the sum of its entries, which does not depend on their order.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Sighting {
     /// The observer and the cause; `None` if that entry has not arrived, or was deleted.

@@ -34,7 +34,6 @@ const REMINDERS_MAX: u16 = 10;
 /// The most records to delete per write. More than one are needed after a partition or for a large record.
 const DELETIONS_MAX: usize = 256;
 
-/// Writes entries to the journal, and keeps the journal within its bounds.
 #[derive(Debug, Default)]
 pub(crate) struct JournalWriter {
     retention: Retention,

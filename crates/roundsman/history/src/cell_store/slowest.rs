@@ -73,7 +73,6 @@ impl CellStore {
         victim != Some(pair)
     }
 
-    /// Deletes all slowest checks of a target.
     pub(super) fn clear_slowest(&mut self, location: Location) {
         for pair in self.stored_pairs(location.0) {
             self.set(Key::Slowest(location.0, pair), location, [0; 2 * BYTES]);

@@ -22,11 +22,9 @@ const RUN_BYTES: u64 = 256 << 10;
 
 /// The ledger's files.
 pub trait Folder: Debug + Send {
-    /// The months that have a file.
     fn months(&self) -> Vec<Month>;
     /// Opens a month's file. The first write creates it.
     fn open(&self, month: Month) -> Box<dyn Pages>;
-    /// Deletes a month's file.
     fn remove(&self, month: Month);
 }
 
@@ -209,7 +207,6 @@ pub struct Archive {
     folder: Box<dyn Folder>,
     files: BTreeMap<Month, File>,
     rosters: Arc<Rosters>,
-    /// The number of flushes that failed.
     pub(super) failures: u64,
 }
 
@@ -258,7 +255,6 @@ impl Archive {
         self.files.values().all(|it| it.unwritten.is_empty())
     }
 
-    /// The months, oldest first.
     pub fn months(&self) -> impl DoubleEndedIterator<Item = Month> {
         self.files.keys().copied()
     }
@@ -283,7 +279,6 @@ impl Archive {
         self.files.get(&month).map_or(0, File::len)
     }
 
-    /// The rosters of all status pages.
     pub fn rosters(&mut self) -> &Arc<Rosters> {
         for (month, file) in &mut self.files {
             for record in std::mem::take(&mut file.index.for_rosters) {
@@ -364,7 +359,6 @@ impl Archive {
         }
     }
 
-    /// Deletes the months before `first`.
     pub(super) fn expire(&mut self, first: Month) {
         let is_old = |month: &Month, _: &mut File| *month != Month::UNDATED;
         for (month, _) in self.files.extract_if(..first, is_old) {

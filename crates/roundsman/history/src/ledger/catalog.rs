@@ -40,7 +40,6 @@ pub(super) fn follows_any_zone(row: &Row) -> bool {
 }
 
 impl Profile {
-    /// A target's present profile.
     #[must_use]
     pub fn of(row: &Row) -> Self {
         let labels = row.labels().map(|(key, value)| (key.into(), value.into()));
@@ -89,7 +88,6 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// The checksum of the list that this node compared last.
     pub(super) fn checksum(&self) -> Option<u64> {
         self.list.as_ref().map(|(sum, _)| *sum)
     }

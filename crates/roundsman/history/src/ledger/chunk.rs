@@ -1,6 +1,5 @@
-//! A *chunk* is the unit in which records are written, verified and replicated. It never changes.
+//! The bytes of a [`Chunk`]: two marker bytes, the body's length (4 bytes), the body, and its checksum (4 bytes).
 //!
-//! It consists of two marker bytes, the body's length (4 bytes), the body, and the body's checksum (4 bytes).
 //! Files, messages and backups are sequences of chunks in any order, so merging is concatenation.
 
 use base::wire::{Reader, Writer};
@@ -29,6 +28,7 @@ pub(super) struct Head {
     pub(super) is_complete: bool,
 }
 
+/// The unit in which records are written, verified and replicated. It never changes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chunk<'a> {
     pub(super) head: Head,

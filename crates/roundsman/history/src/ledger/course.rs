@@ -1,4 +1,4 @@
-//! The *course* of a target or a service: one state for each moment. Every figure of uptime is a sum over it.
+//! Builds a [`Course`] from what the logs say about a target.
 
 mod exclusions;
 mod service;
@@ -83,7 +83,7 @@ impl Stretch {
     }
 }
 
-/// The states of a target or a service, for all time.
+/// One state for each moment of a target or a service. Every figure of uptime is a sum over it.
 #[derive(Clone, Debug)]
 pub struct Course {
     /// In order, and without holes. There is at least one.

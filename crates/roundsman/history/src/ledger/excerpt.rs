@@ -52,9 +52,7 @@ pub(super) struct Part {
     pub(super) began: Option<Wall>,
     /// Its [`Record::CutOff`]s, by the number of their chunk.
     pub(super) cut_offs: BTreeMap<u32, (Wall, bool)>,
-    /// Its [`Record::Repeat`].
     pub(super) repeat: Option<Wall>,
-    /// Its [`Record::Reset`]s.
     pub(super) resets: Vec<Wall>,
     /// Its [`Record::Holds`], by the number of their chunk.
     pub(super) holds: BTreeMap<u32, (Wall, Option<u64>)>,
@@ -139,13 +137,11 @@ impl Excerpt {
         }
     }
 
-    /// The hashes of its targets; `None` if it has all.
     #[must_use]
     pub const fn selected(&self) -> Option<&BTreeSet<u64>> {
         self.selected.as_ref()
     }
 
-    /// The number of records that it holds.
     #[must_use]
     pub fn held(&self) -> usize {
         self.entries.len() + self.checksums.len()

@@ -1,8 +1,8 @@
 //! Finds when one list of targets takes over from another again.
 //!
-//! A whole list and the changes that follow it are a *lineage*. Normally each whole list replaces the one before.
-//! But a node that has run by itself, as in a trial, and joins the cluster later, has written a lineage of its
-//! own. That applies only while the node ran, and the cluster's lineage then *returns*.
+//! Normally each whole list replaces the one before. But a node that has run by itself, as in a trial, and joins
+//! the cluster later, has written a lineage of its own. That applies only while the node ran, and the cluster's
+//! lineage then returns.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ enum Event {
     Releases,
 }
 
-/// The lineages of one month.
+/// The lineages of one month. A *lineage* is a whole list of targets and the changes that follow it.
 #[derive(Debug, Default)]
 pub(super) struct Lineages {
     /// When an earlier lineage applies again.

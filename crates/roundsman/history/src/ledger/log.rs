@@ -1,7 +1,4 @@
-//! Writes this process's log: the changes of phase of the targets that it owns.
-//!
-//! A target that keeps changing is *folded*: its changes within some seconds or minutes become one summary.
-//! No fold crosses a quarter of an hour, so days and months stay exact in every time zone.
+//! Writes this process's [`Log`]: the changes of phase of the targets that it owns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,6 +22,9 @@ const fn fold_ms(changes: u16) -> Option<i64> {
     }
 }
 
+/// Some seconds or minutes in which the changes of a target that keeps changing become one summary.
+///
+/// No fold crosses a quarter of an hour, so days and months stay exact in every time zone.
 #[derive(Debug)]
 struct Fold {
     span: Span,
@@ -54,6 +54,7 @@ impl Fold {
     }
 }
 
+/// The records that one process appends to the ledger.
 #[derive(Debug, Default)]
 pub(super) struct Log {
     pub(super) id: u64,

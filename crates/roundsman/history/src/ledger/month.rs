@@ -26,7 +26,6 @@ impl Month {
         month
     }
 
-    /// When the month begins.
     #[must_use]
     pub const fn start(self) -> Wall {
         // In years that begin in March, a leap day is the last day, and five months have 153 days.
@@ -37,7 +36,6 @@ impl Month {
         Wall((days - 719_468) * DAY_MS)
     }
 
-    /// When the next month begins.
     #[must_use]
     pub const fn end(self) -> Wall {
         Self(self.0 + 1).start()

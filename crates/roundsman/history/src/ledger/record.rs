@@ -47,7 +47,6 @@ impl Phase {
 pub enum Activity {
     /// It is, so time without a result is unchecked.
     Active,
-    /// It is paused.
     Paused,
     /// It has not had its first result.
     New,
@@ -60,20 +59,16 @@ pub struct Profile {
     pub name: Arc<str>,
     /// The displayed title, if it is not the name.
     pub title: Option<Arc<str>>,
-    /// The group.
     pub group: Option<Arc<str>>,
-    /// The labels.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The interval plus the timeout, in milliseconds.
     pub pace_ms: u32,
-    /// Whether results are expected.
     pub activity: Activity,
     /// Whether the target is checked from each zone, and is down if it is down from any.
     pub follows_any_zone: bool,
 }
 
 impl Profile {
-    /// A profile that has only a name.
     #[must_use]
     pub fn named(name: Arc<str>) -> Self {
         Self {
@@ -173,7 +168,6 @@ pub enum Record {
     Define(Wall, Arc<Profile>),
     /// Like [`Self::Define`], but only if the target is not defined at that time.
     Assume(Wall, Arc<Profile>),
-    /// A target was deleted.
     Delete(u64, Wall),
     /// No target exists except those that are defined at this time or later.
     Reset(Wall),
@@ -202,7 +196,6 @@ pub(super) fn time(r: &mut Reader<'_>, base: Wall) -> Result<Wall, DecodeError> 
     Ok(Wall(r.signed()?.saturating_add(base.0).clamp(0, WALL_MAX)))
 }
 
-/// Encodes the records of one chunk.
 #[derive(Debug, Default)]
 pub(super) struct Encoder {
     texts: BTreeMap<Arc<str>, u64>,
@@ -294,7 +287,6 @@ impl Encoder {
     }
 }
 
-/// Decodes the records of one chunk.
 #[derive(Debug)]
 pub(super) struct Decoder<'a> {
     fields: Reader<'a>,

@@ -1,4 +1,4 @@
-//! The *roster*: which targets each service of a status page had at which time, and how services were renamed.
+//! Records and reads the [`Roster`] of each status page.
 //!
 //! A record names its service as it was called at the time, and readers follow the later renames. Each record is
 //! complete by itself, so that the months before it can expire.
@@ -37,7 +37,6 @@ struct Key {
     service: Arc<str>,
 }
 
-/// A service's new name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rename {
     page: Arc<str>,
@@ -109,7 +108,6 @@ impl Rename {
     }
 }
 
-/// The rosters of all pages.
 #[derive(Clone, Debug, Default)]
 pub struct Rosters(BTreeMap<Arc<str>, Arc<Roster>>);
 
@@ -141,7 +139,7 @@ impl Rosters {
     }
 }
 
-/// The roster of one page.
+/// Which targets each service of one status page had at which time, and how services were renamed.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
     /// Each with the latest month that has a record of it.

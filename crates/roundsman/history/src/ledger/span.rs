@@ -3,7 +3,6 @@
 /// A span of time. It is empty unless it ends after it begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// The start.
     pub from: i64,
     /// The end, which is not included.
     pub until: i64,
@@ -22,7 +21,6 @@ impl Span {
         (self.until - self.from).max(0)
     }
 
-    /// Whether it has no length.
     #[must_use]
     pub fn is_empty(self) -> bool {
         self.length() == 0

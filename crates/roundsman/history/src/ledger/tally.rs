@@ -30,17 +30,14 @@ pub enum Caveat {
     NoData,
 }
 
-/// A set of [`Caveat`]s.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Caveats(pub(super) u16);
 
 impl Caveats {
-    /// Adds a caveat if it applies.
     pub const fn mark(&mut self, caveat: Caveat, applies: bool) {
         self.0 |= (applies as u16) << caveat as u16;
     }
 
-    /// Whether the set has this caveat.
     #[must_use]
     pub const fn contains(self, caveat: Caveat) -> bool {
         self.0 >> caveat as u16 & 1 == 1
@@ -75,13 +72,11 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// The time up.
     #[must_use]
     pub const fn up_ms(self) -> u64 {
         (self.observed - self.down).unsigned_abs()
     }
 
-    /// The time down.
     #[must_use]
     pub const fn down_ms(self) -> u64 {
         self.down.unsigned_abs()
@@ -96,7 +91,6 @@ impl Figures {
         Some(millionths as f64 / 10_000.0)
     }
 
-    /// Adds the figures of another time or target.
     pub const fn add(&mut self, other: Self) {
         self.observed += other.observed;
         self.down += other.down;
@@ -107,15 +101,11 @@ impl Figures {
 /// The figures of one target, or the sum of several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// The number of targets.
     pub targets: u64,
-    /// The figures without maintenance.
     pub without: Figures,
-    /// The figures with maintenance.
     pub with: Figures,
     /// The milliseconds in which results were expected, but are missing.
     pub unobserved: i64,
-    /// Why the figures are incomplete.
     pub caveats: Caveats,
 }
 
