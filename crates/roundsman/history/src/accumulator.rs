@@ -10,7 +10,7 @@ use model::{Phases, State};
 
 use crate::cell::{Cell, RANKS, Sum};
 use crate::ledger::Phase;
-use crate::ring::Ring;
+use crate::resolution::Resolution;
 use crate::step::Step;
 use compact::{Counted, OptionalWall};
 
@@ -313,7 +313,7 @@ impl Accumulator {
     /// Adds the unsaved uptime and downtime to `stored`, which may include time counted by earlier owners.
     pub(crate) fn added_to(&self, stored: Cell, period: u32) -> Cell {
         // Both sides of a partition may have counted the same time, so cap the sum at the elapsed time.
-        let elapsed = u32::try_from(self.at.0 - Ring::Minutes.start(period).0).unwrap_or(0);
+        let elapsed = u32::try_from(self.at.0 - Resolution::Minutes.start(period).0).unwrap_or(0);
         let unsaved = |counted: u32, saved: u32| counted.saturating_sub(saved);
         let up = unsaved(self.counted.up_ms, self.saved.up_ms);
         let down = unsaved(self.counted.down_ms, self.saved.down_ms);
@@ -336,9 +336,9 @@ impl Accumulator {
             ..stored
         };
         if others.is_empty() {
-            self.cell().rounded(Ring::Minutes)
+            self.cell().rounded(Resolution::Minutes)
         } else {
-            Sum::of([others, self.cell()]).within(Ring::Minutes)
+            Sum::of([others, self.cell()]).within(Resolution::Minutes)
         }
     }
 

@@ -7,7 +7,7 @@ use base::{Wall, hash64};
 
 use crate::cell::BYTES;
 use crate::pager::{Broken, Pages};
-use crate::ring::Ring;
+use crate::resolution::Resolution;
 
 pub(crate) const MAGIC: &[u8; 16] = b"roundsman hist 2";
 pub(crate) const HEADER: usize = 64;
@@ -28,7 +28,7 @@ pub(crate) enum Key {
     /// The name hashes of a group's targets, which are stored twice: (group number, copy number).
     Names(u32, u32),
     /// The cells of a group's targets for one period: (group number, resolution, period number).
-    Cells(u32, Ring, u32),
+    Cells(u32, Resolution, u32),
     /// The slowest checks of a group's targets in two hours: (group number, number of the first hour / 2).
     Slowest(u32, u32),
 }
@@ -50,7 +50,7 @@ pub(crate) fn encode(key: Key, entries: &Entries) -> [u8; BLOCK] {
         // This shares its kind with `Free`, whose group is zero.
         Key::Slowest(group, pair) => [5, group.saturating_add(1), pair],
         Key::Names(group, copy) => [4, group, copy],
-        Key::Cells(group, ring, period) => [ring as u32, group, period],
+        Key::Cells(group, resolution, period) => [resolution as u32, group, period],
     };
     let mut block = [0; BLOCK];
     block[..12].copy_from_slice(numbers.map(u32::to_le_bytes).as_flattened());
@@ -90,7 +90,7 @@ pub(crate) fn key(block: &[u8; BLOCK]) -> Option<Key> {
         5 if group == 0 => Key::Free,
         5 => Key::Slowest(group - 1, period),
         4 => Key::Names(group, period),
-        ring => Key::Cells(group, *Ring::ALL.get(ring as usize)?, period),
+        resolution => Key::Cells(group, *Resolution::ALL.get(resolution as usize)?, period),
     })
 }
 

@@ -7,7 +7,7 @@
 //! *offset* from all its steps, and keeps that in the spare bits beside its flags. Releases up to 0.5.0 ignore
 //! those bits, and so read the longest time as two minutes.
 
-use crate::ring::Ring;
+use crate::resolution::Resolution;
 use crate::slowest::Slowest;
 use crate::step::Step;
 
@@ -116,34 +116,34 @@ impl Cell {
         Self { steps, ..self }.with_flags(header)
     }
 
-    /// The cell with its durations rounded as they are when stored at the resolution `ring`.
-    pub(crate) fn rounded(&self, ring: Ring) -> Self {
+    /// The cell with its durations rounded as they are when stored at this `resolution`.
+    pub(crate) fn rounded(&self, resolution: Resolution) -> Self {
         Self {
             slowest: self.slowest,
-            ..Self::unpack(ring, &self.pack(ring))
+            ..Self::unpack(resolution, &self.pack(resolution))
         }
     }
 
     /// Encodes the cell for messages. Unlike `pack`, this omits the header, and uses the
     /// first byte for a tag that is derived from the period number.
-    pub(crate) fn encode(&self, ring: Ring, period: u32) -> [u8; BYTES] {
-        let mut bytes = self.pack(ring);
-        bytes[0] = tag(ring, period);
+    pub(crate) fn encode(&self, resolution: Resolution, period: u32) -> [u8; BYTES] {
+        let mut bytes = self.pack(resolution);
+        bytes[0] = tag(resolution, period);
         bytes
     }
 
     /// The inverse of [`Self::encode`]. Returns an empty cell if the bytes were encoded for another period.
-    pub(crate) fn decode(ring: Ring, period: u32, bytes: &[u8; BYTES]) -> Self {
-        if bytes[0] == tag(ring, period) {
-            Self::unpack_without_header(ring, bytes)
+    pub(crate) fn decode(resolution: Resolution, period: u32, bytes: &[u8; BYTES]) -> Self {
+        if bytes[0] == tag(resolution, period) {
+            Self::unpack_without_header(resolution, bytes)
         } else {
             Self::default()
         }
     }
 
     /// Encodes the cell for the history file.
-    pub(crate) fn pack(&self, ring: Ring) -> [u8; BYTES] {
-        let unit = ring.unit_ms();
+    pub(crate) fn pack(&self, resolution: Resolution) -> [u8; BYTES] {
+        let unit = resolution.unit_ms();
         // Round downtime up and uptime down, so that a short outage never disappears.
         let down = u64::from(self.down_ms.div_ceil(unit)).min(MASK_20_BITS);
         let up = u64::from(self.up_ms / unit).min(MASK_20_BITS);
@@ -162,16 +162,16 @@ impl Cell {
         bytes
     }
 
-    pub(crate) fn unpack(ring: Ring, bytes: &[u8; BYTES]) -> Self {
-        Self::unpack_without_header(ring, bytes).with_header(bytes[0])
+    pub(crate) fn unpack(resolution: Resolution, bytes: &[u8; BYTES]) -> Self {
+        Self::unpack_without_header(resolution, bytes).with_header(bytes[0])
     }
 
-    fn unpack_without_header(ring: Ring, bytes: &[u8; BYTES]) -> Self {
+    fn unpack_without_header(resolution: Resolution, bytes: &[u8; BYTES]) -> Self {
         let mut spans = [0; 8];
         spans[..5].copy_from_slice(&bytes[1..6]);
         let spans = u64::from_le_bytes(spans);
-        let millis = |units: u64| (units & MASK_20_BITS) as u32 * ring.unit_ms();
-        let period = ring.period_ms() as u32;
+        let millis = |units: u64| (units & MASK_20_BITS) as u32 * resolution.unit_ms();
+        let period = resolution.period_ms() as u32;
         let down_ms = millis(spans >> 20).min(period);
         Self {
             up_ms: millis(spans).min(period - down_ms),
@@ -183,8 +183,8 @@ impl Cell {
     }
 }
 
-fn tag(ring: Ring, period: u32) -> u8 {
-    (period / ring.count()) as u8
+fn tag(resolution: Resolution, period: u32) -> u8 {
+    (period / resolution.count()) as u8
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -256,10 +256,10 @@ impl Sum {
         (seen > 0).then(|| (score as f64 / seen as f64 - 1.0) / 254.0)
     }
 
-    /// Converts the sum to one cell at the resolution `ring`. If the durations exceed the length of that
+    /// Converts the sum to one cell at this `resolution`. If the durations exceed the length of that
     /// cell's period, uptime is reduced before downtime.
-    pub(crate) fn within(&self, ring: Ring) -> Cell {
-        let period = ring.period_ms().unsigned_abs();
+    pub(crate) fn within(&self, resolution: Resolution) -> Cell {
+        let period = resolution.period_ms().unsigned_abs();
         let down = self.down_ms.min(period);
         let up = self.up_ms.min(period - down);
         let (score, seen) = self.score;
@@ -315,24 +315,24 @@ mod tests {
 
     #[test]
     fn a_cell_round_trips_at_every_resolution() {
-        for ring in Ring::ALL {
+        for resolution in Resolution::ALL {
             let whole = cell(200, 99, [900, 1_000, 4_000, 9_000, 80_000]);
-            let bytes = whole.encode(ring, 29_333_333);
-            assert_eq!(Cell::decode(ring, 29_333_333, &bytes), whole);
-            let before = 29_333_333 - ring.count();
-            assert_eq!(Cell::decode(ring, before, &bytes), Cell::default());
+            let bytes = whole.encode(resolution, 29_333_333);
+            assert_eq!(Cell::decode(resolution, 29_333_333, &bytes), whole);
+            let before = 29_333_333 - resolution.count();
+            assert_eq!(Cell::decode(resolution, before, &bytes), Cell::default());
         }
     }
 
     #[test]
     fn long_response_times_are_stored_and_survive_a_merge_with_an_older_releases_copy() {
-        let ring = Ring::Hours;
+        let resolution = Resolution::Hours;
         for seconds in (100..=86_400).step_by(97) {
             let longest = seconds * 1_000_000;
             let whole = cell(200, 0, [50_000, 3_000_000, longest, longest, longest]);
-            let older = Cell::decode(ring, 9, &whole.encode(ring, 9));
+            let older = Cell::decode(resolution, 9, &whole.encode(resolution, 9));
 
-            assert_eq!(whole.rounded(ring), whole);
+            assert_eq!(whole.rounded(resolution), whole);
             assert_eq!(older.with_header(whole.header()), whole);
             assert_eq!(older.or(whole), whole);
             assert!(older.longest().micros() > Some(95_000_000));
@@ -347,7 +347,7 @@ mod tests {
             down_ms: 1,
             ..Cell::default()
         };
-        let back = Cell::decode(Ring::Weeks, 9, &almost.encode(Ring::Weeks, 9));
+        let back = Cell::decode(Resolution::Weeks, 9, &almost.encode(Resolution::Weeks, 9));
         assert_eq!(back.down_ms, 1_000);
         assert!(back.seen_ms() <= 604_800_000);
     }
@@ -356,11 +356,11 @@ mod tests {
     fn aggregating_equal_periods_preserves_their_percentiles_and_uptime() {
         let one = cell(300, 0, [900, 1_000, 4_000, 9_000, 80_000]);
         let mut level = one;
-        for ring in [Ring::Hours, Ring::Days, Ring::Weeks] {
-            let parts = ring.parts(1).len();
-            level = Sum::of(vec![level; parts]).within(ring);
-            assert_eq!(level.steps, one.steps, "{ring:?}");
-            assert_eq!(i64::from(level.up_ms), ring.period_ms());
+        for resolution in [Resolution::Hours, Resolution::Days, Resolution::Weeks] {
+            let parts = resolution.parts(1).len();
+            level = Sum::of(vec![level; parts]).within(resolution);
+            assert_eq!(level.steps, one.steps, "{resolution:?}");
+            assert_eq!(i64::from(level.up_ms), resolution.period_ms());
         }
         assert_eq!(Sum::of([level]).apdex(), Some(1.0));
     }
@@ -405,7 +405,7 @@ mod tests {
         all.sort_unstable();
         let days = hours
             .chunks(24)
-            .map(|day| Sum::of(day.to_vec()).within(Ring::Days));
+            .map(|day| Sum::of(day.to_vec()).within(Resolution::Days));
         let month = Sum::of(days);
         for rank in [50, 95, 99] {
             let exact = f64::from(all[all.len() * rank / 100]);
@@ -424,9 +424,10 @@ mod tests {
         let mut cells = Vec::new();
         for _ in 0..20_000 {
             let bytes: [u8; BYTES] = std::array::from_fn(|_| rng.below(256) as u8);
-            for ring in Ring::ALL {
-                let cell = Cell::decode(ring, u32::from(bytes[0]) * ring.count(), &bytes);
-                assert!(cell.seen_ms() <= ring.period_ms().unsigned_abs());
+            for resolution in Resolution::ALL {
+                let cell =
+                    Cell::decode(resolution, u32::from(bytes[0]) * resolution.count(), &bytes);
+                assert!(cell.seen_ms() <= resolution.period_ms().unsigned_abs());
                 cells.push(cell);
             }
         }

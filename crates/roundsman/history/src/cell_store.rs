@@ -1,7 +1,7 @@
 //! Stores the [`Cell`]s of all targets, and rolls short periods up into longer ones.
 //!
 //! Retention counts recorded periods, not elapsed time: a period is dropped only to make room for a new one.
-//! A clock jump of any size therefore uses up one spare period per ring and deletes nothing.
+//! A clock jump of any size therefore uses up one spare period per resolution and deletes nothing.
 
 mod slowest;
 
@@ -14,10 +14,10 @@ use crate::block::{Entries, GROUP, Key, entry_of, name_in};
 use crate::cell::{BYTES, Cell, Sum};
 use crate::message::Slice;
 use crate::pager::{Pager, Pages};
-use crate::ring::Ring;
+use crate::resolution::Resolution;
 use crate::slowest::Slowest;
 
-/// How many periods each [`Ring`] keeps beyond [`Ring::count`], so that a clock jump deletes no history.
+/// How many periods each [`Resolution`] keeps beyond [`Resolution::count`], so that a clock jump deletes no history.
 const SPARE: usize = 6;
 /// The maximum number of targets in one file.
 const TARGETS_MAX: usize = 1 << 20;
@@ -33,8 +33,8 @@ pub(crate) struct CellStore {
     pub(crate) locations: BTreeMap<u64, Location>,
     free: BTreeSet<Location>,
     groups: u32,
-    /// Blocks whose sums are outdated because a shorter period in them changed: (ring, period, group).
-    stale: BTreeSet<(Ring, u32, u32)>,
+    /// Blocks whose sums are outdated because a shorter period in them changed: (resolution, period, group).
+    stale: BTreeSet<(Resolution, u32, u32)>,
     defect: Option<Defect>,
 }
 
@@ -118,8 +118,8 @@ impl CellStore {
             self.set_name(location, entry_of(name));
         }
         for key in self.pager.index.keys() {
-            if let Key::Cells(group, ring, period) = *key {
-                self.stale.extend(ancestors(group, ring, period));
+            if let Key::Cells(group, resolution, period) = *key {
+                self.stale.extend(ancestors(group, resolution, period));
             }
         }
     }
@@ -171,9 +171,13 @@ impl CellStore {
     }
 
     fn clear(&mut self, location: Location) {
-        for ring in Ring::ALL {
-            for period in self.stored(location.0, (ring, 0, u32::MAX)) {
-                self.set(Key::Cells(location.0, ring, period), location, [0; BYTES]);
+        for resolution in Resolution::ALL {
+            for period in self.stored(location.0, (resolution, 0, u32::MAX)) {
+                self.set(
+                    Key::Cells(location.0, resolution, period),
+                    location,
+                    [0; BYTES],
+                );
             }
         }
         self.clear_slowest(location);
@@ -182,7 +186,11 @@ impl CellStore {
     /// Deletes the history of each target in `names` that has no data in the last eight days. Only days on
     /// which some target was recorded count towards the eight.
     pub(crate) fn forget_idle(&mut self, names: Vec<u64>) {
-        let until_today = (Ring::Days, 0, Ring::Days.period_at(self.pager.now));
+        let until_today = (
+            Resolution::Days,
+            0,
+            Resolution::Days.period_at(self.pager.now),
+        );
         let days: BTreeSet<u32> = (0..self.groups)
             .flat_map(|group| self.stored(group, until_today))
             .collect();
@@ -200,7 +208,7 @@ impl CellStore {
                 continue;
             };
             if self
-                .cells(location, (Ring::Days, first, u32::MAX), None)
+                .cells(location, (Resolution::Days, first, u32::MAX), None)
                 .is_empty()
             {
                 self.clear(location);
@@ -211,66 +219,78 @@ impl CellStore {
         }
     }
 
-    /// The periods from `from` to `to` for which this group of targets has a stored block in `ring`.
-    fn stored(&self, group: u32, (ring, from, to): Slice) -> Vec<u32> {
-        let keys = self.pager.index.range(Key::Cells(group, ring, from)..);
+    /// The periods from `from` to `to` for which this group of targets has a stored block in `resolution`.
+    fn stored(&self, group: u32, (resolution, from, to): Slice) -> Vec<u32> {
+        let keys = self
+            .pager
+            .index
+            .range(Key::Cells(group, resolution, from)..);
         let period = |(key, _): (&Key, _)| match *key {
-            Key::Cells(.., period) if *key <= Key::Cells(group, ring, to) => Some(period),
+            Key::Cells(.., period) if *key <= Key::Cells(group, resolution, to) => Some(period),
             _ => None,
         };
         keys.map_while(period).collect()
     }
 
-    pub(crate) fn get(&mut self, location: Location, ring: Ring, period: u32) -> Cell {
+    pub(crate) fn get(&mut self, location: Location, resolution: Resolution, period: u32) -> Cell {
         Cell::unpack(
-            ring,
-            &self.entry(Key::Cells(location.0, ring, period), location),
+            resolution,
+            &self.entry(Key::Cells(location.0, resolution, period), location),
         )
     }
 
     /// Merges `cell` into the stored cell, and returns whether the stored cell changed.
-    pub(crate) fn put(&mut self, location: Location, ring: Ring, period: u32, cell: Cell) -> bool {
-        if let Some(hour) = ring.hour_of(period) {
+    pub(crate) fn put(
+        &mut self,
+        location: Location,
+        resolution: Resolution,
+        period: u32,
+        cell: Cell,
+    ) -> bool {
+        if let Some(hour) = resolution.hour_of(period) {
             self.put_slowest(location, hour, cell.slowest);
         }
 
-        let stored = self.get(location, ring, period);
+        let stored = self.get(location, resolution, period);
         let joined = stored.or(Cell {
             slowest: Slowest::NONE,
             ..cell
         });
         let is_changed = joined != stored
-            && self.evict_if_full(location.0, ring, period)
+            && self.evict_if_full(location.0, resolution, period)
             && self.set(
-                Key::Cells(location.0, ring, period),
+                Key::Cells(location.0, resolution, period),
                 location,
-                joined.pack(ring),
+                joined.pack(resolution),
             );
         if is_changed {
             self.pager.is_urgent |=
                 (joined.down_ms, joined.is_partial) != (stored.down_ms, stored.is_partial);
-            self.stale.extend(ancestors(location.0, ring, period));
+            self.stale.extend(ancestors(location.0, resolution, period));
         }
         is_changed
     }
 
-    /// Drops one period if the ring is too full to add `period`. Returns `false` if `period` must not be
+    /// Drops one period of this resolution if there is no room for `period`. Returns `false` if `period` must not be
     /// stored, because it is itself the period that would be dropped.
-    fn evict_if_full(&mut self, group: u32, ring: Ring, period: u32) -> bool {
+    fn evict_if_full(&mut self, group: u32, resolution: Resolution, period: u32) -> bool {
         if self
             .pager
             .index
-            .contains_key(&Key::Cells(group, ring, period))
+            .contains_key(&Key::Cells(group, resolution, period))
         {
             return true;
         }
 
-        let stored = self.stored(group, (ring, 0, u32::MAX));
-        let now = ring.period_at(self.pager.now);
-        let capacity = ring.count() as usize + SPARE;
+        let stored = self.stored(group, (resolution, 0, u32::MAX));
+        let now = resolution.period_at(self.pager.now);
+        let capacity = resolution.count() as usize + SPARE;
         if Defect::ExpiresByClock.is_in(self.defect) {
-            for old in stored.iter().filter(|old| **old + ring.count() <= now) {
-                self.pager.remove(Key::Cells(group, ring, *old));
+            for old in stored
+                .iter()
+                .filter(|old| **old + resolution.count() <= now)
+            {
+                self.pager.remove(Key::Cells(group, resolution, *old));
             }
         }
 
@@ -281,10 +301,10 @@ impl CellStore {
             return false;
         }
 
-        if let Some(parent) = ancestors(group, ring, victim).next() {
+        if let Some(parent) = ancestors(group, resolution, victim).next() {
             self.roll_up(parent);
         }
-        self.pager.remove(Key::Cells(group, ring, victim));
+        self.pager.remove(Key::Cells(group, resolution, victim));
         true
     }
 
@@ -295,18 +315,19 @@ impl CellStore {
         slice: Slice,
         in_progress: Option<(u32, Cell)>,
     ) -> Vec<(u32, Cell)> {
-        let (ring, from, to) = slice;
+        let (resolution, from, to) = slice;
         let mut periods = self.stored(location.0, slice);
         let mut next = Some(from);
         while let Some(&(_, period, _)) = next
-            .and_then(|next| self.stale.range((ring, next, 0)..).next())
-            .filter(|stale| stale.0 == ring && stale.1 <= to)
+            .and_then(|next| self.stale.range((resolution, next, 0)..).next())
+            .filter(|stale| stale.0 == resolution && stale.1 <= to)
         {
             periods.push(period);
             next = period.checked_add(1);
         }
 
-        let current = in_progress.map(|(period, _)| ring.period_at(Ring::Minutes.start(period)));
+        let current =
+            in_progress.map(|(period, _)| resolution.period_at(Resolution::Minutes.start(period)));
         periods.extend(current.filter(|period| (from..=to).contains(period)));
         periods.sort_unstable();
         periods.dedup();
@@ -316,7 +337,7 @@ impl CellStore {
                 period,
                 self.aggregated(
                     location,
-                    ring,
+                    resolution,
                     period,
                     in_progress.filter(|_| current == Some(period)),
                 ),
@@ -328,33 +349,36 @@ impl CellStore {
     fn aggregated(
         &mut self,
         location: Location,
-        ring: Ring,
+        resolution: Resolution,
         period: u32,
         in_progress: Option<(u32, Cell)>,
     ) -> Cell {
-        let stored = self.get(location, ring, period);
-        let Some(finer) = ring.finer() else {
+        let stored = self.get(location, resolution, period);
+        let Some(finer) = resolution.finer() else {
             return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
 
         // Stored sums are rounded, so queries at different resolutions would disagree. If the period overlaps
         // the last hour (`is_recent`), always recompute its sum from the shorter periods.
         let now = self.pager.now;
-        let hour_ago = Wall(now.0.saturating_sub(Ring::Hours.period_ms()));
-        let is_recent = (ring.period_at(hour_ago)..=ring.period_at(now)).contains(&period);
-        if in_progress.is_none() && !is_recent && !self.stale.contains(&(ring, period, location.0))
+        let hour_ago = Wall(now.0.saturating_sub(Resolution::Hours.period_ms()));
+        let is_recent =
+            (resolution.period_at(hour_ago)..=resolution.period_at(now)).contains(&period);
+        if in_progress.is_none()
+            && !is_recent
+            && !self.stale.contains(&(resolution, period, location.0))
         {
             return stored;
         }
 
-        let parts = ring.parts(period);
+        let parts = resolution.parts(period);
         let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
-        let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
+        let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(resolution);
 
         // The new sum is more precise than the stored one, so prefer it. But if the stored sum is larger than
         // rounding explains, the shorter periods have lost data. In that case, merge the two sums.
         if stored.up_ms <= sum.up_ms
-            && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
+            && stored.down_ms <= sum.down_ms.next_multiple_of(resolution.unit_ms())
         {
             sum.with_flags(sum.flags() | stored.flags())
         } else {
@@ -363,9 +387,9 @@ impl CellStore {
     }
 
     /// The next block whose sums are outdated. Skips unfinished periods, which change every minute.
-    pub(crate) fn next_roll_up(&self) -> Option<(Ring, u32, u32)> {
-        Ring::ALL.into_iter().find_map(|ring| {
-            let ended = (ring, 0, 0)..(ring, ring.period_at(self.pager.now), 0);
+    pub(crate) fn next_roll_up(&self) -> Option<(Resolution, u32, u32)> {
+        Resolution::ALL.into_iter().find_map(|resolution| {
+            let ended = (resolution, 0, 0)..(resolution, resolution.period_at(self.pager.now), 0);
             self.stale.range(ended).next().copied()
         })
     }
@@ -378,15 +402,15 @@ impl CellStore {
     }
 
     /// Recomputes one block as the sum of the shorter periods in it, if any of them has changed.
-    pub(crate) fn roll_up(&mut self, block: (Ring, u32, u32)) {
-        let (ring, period, group) = block;
+    pub(crate) fn roll_up(&mut self, block: (Resolution, u32, u32)) {
+        let (resolution, period, group) = block;
         if !self.stale.contains(&block) {
             return;
         }
         for location in locations_of(group) {
             if !self.free.contains(&location) {
-                let cell = self.aggregated(location, ring, period, None);
-                self.put(location, ring, period, cell.rounded(ring));
+                let cell = self.aggregated(location, resolution, period, None);
+                self.put(location, resolution, period, cell.rounded(resolution));
             }
         }
         self.stale.remove(&block);
@@ -408,7 +432,13 @@ fn period_to_evict(stored: &[u32], new: u32, now: u32, capacity: usize) -> Optio
 }
 
 /// The blocks of the longer periods that contain `period`, shortest first.
-fn ancestors(group: u32, ring: Ring, period: u32) -> impl Iterator<Item = (Ring, u32, u32)> {
-    let longer = Ring::ALL.into_iter().filter(move |longer| *longer > ring);
-    longer.map(move |longer| (longer, longer.period_at(ring.start(period)), group))
+fn ancestors(
+    group: u32,
+    resolution: Resolution,
+    period: u32,
+) -> impl Iterator<Item = (Resolution, u32, u32)> {
+    let longer = Resolution::ALL
+        .into_iter()
+        .filter(move |longer| *longer > resolution);
+    longer.map(move |longer| (longer, longer.period_at(resolution.start(period)), group))
 }

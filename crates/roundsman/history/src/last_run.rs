@@ -13,7 +13,7 @@ use health::LastRun;
 use crate::block::Key;
 use crate::cell_store::CellStore;
 use crate::ledger::{Buckets, Marker, PEERS_KEPT};
-use crate::{Cell, Ring, Step};
+use crate::{Cell, Resolution, Step};
 
 /// The name hash under which this node's time is stored.
 const NAME: u64 = u64::MAX;
@@ -31,26 +31,26 @@ pub(crate) fn write_own(cell_store: &mut CellStore, run: LastRun, marker: Marker
 
 fn read(cell_store: &mut CellStore, name: u64, now: Wall) -> Option<(LastRun, Marker)> {
     let location = cell_store.find(name)?;
-    let ring = Ring::Minutes;
-    let mut cells = cell_store.cells(location, (ring, 0, ring.period_at(now)), None);
+    let resolution = Resolution::Minutes;
+    let mut cells = cell_store.cells(location, (resolution, 0, resolution.period_at(now)), None);
     let (period, cell) = cells.pop()?;
     let run = LastRun {
-        until: Wall(ring.start(period).0 + i64::from(cell.up_ms)).min(now),
+        until: Wall(resolution.start(period).0 + i64::from(cell.up_ms)).min(now),
         was_current: cell.score > 0,
     };
     Some((run, cell.steps.map(|it| it.0 as u8)))
 }
 
 fn write(cell_store: &mut CellStore, name: u64, run: LastRun, marker: Marker) {
-    let period = Ring::Minutes.period_at(run.until);
+    let period = Resolution::Minutes.period_at(run.until);
     let cell = Cell {
-        up_ms: (run.until.0 - Ring::Minutes.start(period).0).max(1) as u32,
+        up_ms: (run.until.0 - Resolution::Minutes.start(period).0).max(1) as u32,
         score: run.was_current.into(),
         steps: marker.map(|byte| Step(byte.into())),
         ..Cell::default()
     };
     if let Some(location) = cell_store.location(name) {
-        cell_store.put(location, Ring::Minutes, period, cell);
+        cell_store.put(location, Resolution::Minutes, period, cell);
     }
 }
 
@@ -63,11 +63,15 @@ pub(crate) fn marker(cell_store: &mut CellStore, now: Wall) -> Marker {
 pub(crate) fn buckets(last_run: Option<LastRun>, cell_store: &mut CellStore, now: Wall) -> Buckets {
     let marker = marker(cell_store, now);
     let periods = cell_store.pager.index.keys().filter_map(|key| match *key {
-        Key::Cells(_, ring, period) if ring.start(period) <= now => Some((ring, period)),
+        Key::Cells(_, resolution, period) if resolution.start(period) <= now => {
+            Some((resolution, period))
+        }
         Key::Cells(..) | Key::Names(..) | Key::Slowest(..) | Key::Free => None,
     });
-    let end = |(ring, period): (Ring, u32)| ring.start(period.saturating_add(1)).min(now);
-    let is_future = |key: &Key| matches!(*key, Key::Cells(_, Ring::Minutes, period) if Ring::Minutes.start(period) > now);
+    let end = |(resolution, period): (Resolution, u32)| {
+        resolution.start(period.saturating_add(1)).min(now)
+    };
+    let is_future = |key: &Key| matches!(*key, Key::Cells(_, Resolution::Minutes, period) if Resolution::Minutes.start(period) > now);
     Buckets {
         is_ahead: cell_store.pager.index.keys().any(is_future),
         stopped: stopped_at(last_run, cell_store, now),
@@ -75,7 +79,7 @@ pub(crate) fn buckets(last_run: Option<LastRun>, cell_store: &mut CellStore, now
         is_stop_estimated: last_run.is_none(),
         oldest: periods.clone().map(end).min(),
         newest: periods
-            .filter(|(ring, _)| *ring == Ring::Minutes)
+            .filter(|(resolution, _)| *resolution == Resolution::Minutes)
             .map(end)
             .max(),
     }
@@ -97,7 +101,9 @@ pub(crate) fn write_peers(cell_store: &mut CellStore, peers: impl Iterator<Item 
 /// the end of the file's last five-minute period is used. For a new file, returns the Unix epoch.
 pub(crate) fn stopped_at(last_run: Option<LastRun>, cell_store: &CellStore, now: Wall) -> Wall {
     let end = |key: &Key| match *key {
-        Key::Cells(_, Ring::Minutes, period) => Some(Ring::Minutes.start(period.saturating_add(1))),
+        Key::Cells(_, Resolution::Minutes, period) => {
+            Some(Resolution::Minutes.start(period.saturating_add(1)))
+        }
         Key::Cells(..) | Key::Names(..) | Key::Slowest(..) | Key::Free => None,
     };
     let recorded = || cell_store.pager.index.keys().filter_map(end).max();

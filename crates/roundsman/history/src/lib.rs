@@ -26,7 +26,7 @@ mod record;
 mod recorder;
 mod replicas;
 mod replication;
-mod ring;
+mod resolution;
 mod slowest;
 mod step;
 #[cfg(test)]
@@ -52,7 +52,7 @@ pub use record::Note;
 pub use recorder::Recorder;
 pub use replicas::Replicas;
 pub use replication::STALLED;
-pub use ring::Ring;
+pub use resolution::Resolution;
 pub use slowest::{Slowest, SlowestCheck};
 pub use step::Step;
 
@@ -232,7 +232,7 @@ impl History {
             accumulators: Vec::new(),
             unsaved_slowest: Vec::new(),
             by_name: BTreeMap::new(),
-            period: Ring::Minutes.period_at(wall),
+            period: Resolution::Minutes.period_at(wall),
             checkpoint_at: Time::ZERO,
             flush_at: Time::ZERO,
             cleanup_at: None,

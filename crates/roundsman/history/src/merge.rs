@@ -6,7 +6,7 @@
 use base::Wall;
 
 use crate::cell_store::CellStore;
-use crate::{Broken, History, Pages, Ring, is_history, last_run};
+use crate::{Broken, History, Pages, Resolution, is_history, last_run};
 
 /// A time from its start to its end.
 type Span = (Wall, Wall);
@@ -92,7 +92,7 @@ fn stopped_at(cell_store: &mut CellStore, now: Wall) -> Wall {
 fn covered_until(cell_store: &mut CellStore, now: Wall) -> Wall {
     match last_run::read_own(cell_store, now) {
         Some(run) => run.until,
-        None => Wall(stopped_at(cell_store, now).0 - Ring::Minutes.period_ms()),
+        None => Wall(stopped_at(cell_store, now).0 - Resolution::Minutes.period_ms()),
     }
 }
 
@@ -139,15 +139,18 @@ impl History {
         let last = stopped_at(source, self.wall);
         for (from, name) in targets {
             let to = self.cell_store.location(name).ok_or(Broken)?;
-            for ring in Ring::ALL {
+            for resolution in Resolution::ALL {
                 // This includes the sums that the source has yet to store, whose parts may no longer fit.
-                for (period, cell) in source.cells_with_slowest(from, (ring, 0, u32::MAX), None) {
+                for (period, cell) in
+                    source.cells_with_slowest(from, (resolution, 0, u32::MAX), None)
+                {
                     if !cell.is_empty() {
-                        let start = ring.start(period);
-                        let end = ring.start(period.saturating_add(1)).min(last);
+                        let start = resolution.start(period);
+                        let end = resolution.start(period.saturating_add(1)).min(last);
                         first = first.min(start.max(Wall(end.0 - cell.seen_ms().cast_signed())));
                     }
-                    self.cell_store.put(to, ring, period, cell.rounded(ring));
+                    self.cell_store
+                        .put(to, resolution, period, cell.rounded(resolution));
                 }
             }
             self.is_written()?;

@@ -7,7 +7,7 @@ use base::wire::{DecodeError, Reader, Writer};
 
 use crate::cell::{BYTES, Cell};
 use crate::clock::TOLERANCE;
-use crate::ring::Ring;
+use crate::resolution::Resolution;
 use crate::slowest::{self, Slowest};
 
 /// The history of one target in one period, as it is sent to a peer.
@@ -15,7 +15,7 @@ use crate::slowest::{self, Slowest};
 pub struct Record {
     /// The hash of the target's name.
     pub name: u64,
-    pub ring: Ring,
+    pub resolution: Resolution,
     pub period: u32,
     pub cell: Cell,
 }
@@ -23,20 +23,20 @@ pub struct Record {
 impl Record {
     pub(crate) fn all(
         name: u64,
-        ring: Ring,
+        resolution: Resolution,
         cells: Vec<(u32, Cell)>,
     ) -> impl Iterator<Item = Self> {
         cells.into_iter().map(move |(period, cell)| Self {
             name,
-            ring,
+            resolution,
             period,
             cell,
         })
     }
 }
 
-/// A range of periods in one ring: the first and the last period, inclusive.
-pub type Slice = (Ring, u32, u32);
+/// A range of periods in one resolution: the first and the last period, inclusive.
+pub type Slice = (Resolution, u32, u32);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
@@ -65,10 +65,10 @@ pub(crate) struct Extension {
     pub(crate) gap: Option<(Wall, Wall)>,
     /// Whether the sender can replace the receiver's lost data, because its own copy is synced and intact.
     pub(crate) can_repair: bool,
-    /// In a request to compare copies: each target's name hash, with a checksum of its cells in each ring.
+    /// In a request to compare copies: each target's name hash, with a checksum of its cells in each resolution.
     pub(crate) digests: Vec<(u64, [u64; 4])>,
-    /// In the response to `digests`: the targets and rings whose checksums differ.
-    pub(crate) wanted: Vec<(u64, Ring)>,
+    /// In the response to `digests`: the targets and resolutions whose checksums differ.
+    pub(crate) wanted: Vec<(u64, Resolution)>,
     /// In the response to a read: the targets for which the sender's copy is incomplete.
     pub(crate) incomplete: Vec<u64>,
 }
@@ -103,10 +103,10 @@ impl Extension {
                 w.raw(digests.map(u64::to_le_bytes).as_flattened());
             });
         }
-        for (name, ring) in &self.wanted {
+        for (name, resolution) in &self.wanted {
             w.field(3, |w| {
                 w.raw(&name.to_le_bytes());
-                w.number(*ring as u64);
+                w.number(*resolution as u64);
             });
         }
         self.incomplete
@@ -142,7 +142,7 @@ impl Extension {
                 2 => this
                     .digests
                     .push((fixed(r)?, [fixed(r)?, fixed(r)?, fixed(r)?, fixed(r)?])),
-                3 => this.wanted.push((fixed(r)?, get_ring(r)?)),
+                3 => this.wanted.push((fixed(r)?, get_resolution(r)?)),
                 4 => this.incomplete.push(r.number()?),
                 5 => {
                     for (record, header) in records.iter_mut().zip(r.raw(r.left())?) {
@@ -165,7 +165,7 @@ const WALL_MAX: i64 = 1 << 48;
 pub(crate) const RECORDS_MAX: usize = 20_000;
 /// The most targets in one message.
 pub(crate) const NAMES_MAX: usize = 1_000;
-/// The most ranges of periods that a query may have. Real queries need at most four, one per ring.
+/// The most ranges of periods that a query may have. Real queries need at most four, one per resolution.
 const SLICES_MAX: usize = 8;
 
 impl Message {
@@ -178,8 +178,8 @@ impl Message {
             Self::Request(number, slices, names) => w.field(3, |w| {
                 w.raw(&number.to_le_bytes());
                 w.number(slices.len() as u64);
-                for (ring, from, to) in slices {
-                    w.number(*ring as u64);
+                for (resolution, from, to) in slices {
+                    w.number(*resolution as u64);
                     w.number(u64::from(*from));
                     w.number(u64::from(*to));
                 }
@@ -229,8 +229,8 @@ impl Message {
 
                 let mut slices = Vec::new();
                 for _ in 0..count {
-                    let ring = get_ring(&mut r)?;
-                    slices.push((ring, r.small("from")?, r.small("to")?));
+                    let resolution = get_resolution(&mut r)?;
+                    slices.push((resolution, r.small("from")?, r.small("to")?));
                 }
 
                 let mut names = Vec::new();
@@ -256,15 +256,15 @@ impl Message {
     }
 }
 
-/// Encodes records. Consecutive records with the same name and ring share one header.
+/// Encodes records. Consecutive records with the same name and resolution share one header.
 fn put_records(w: &mut Writer, records: &[Record]) {
-    for same in records.chunk_by(|a, b| (a.name, a.ring) == (b.name, b.ring)) {
+    for same in records.chunk_by(|a, b| (a.name, a.resolution) == (b.name, b.resolution)) {
         w.raw(&same[0].name.to_le_bytes());
-        w.number(same[0].ring as u64);
+        w.number(same[0].resolution as u64);
         w.number(same.len() as u64);
         for record in same {
             w.number(u64::from(record.period));
-            w.raw(&record.cell.encode(record.ring, record.period));
+            w.raw(&record.cell.encode(record.resolution, record.period));
         }
     }
 }
@@ -273,7 +273,7 @@ fn get_records(r: &mut Reader<'_>) -> Result<Vec<Record>, DecodeError> {
     let mut records = Vec::new();
     while !r.is_empty() {
         let name = fixed(r)?;
-        let ring = get_ring(r)?;
+        let resolution = get_resolution(r)?;
         for _ in 0..r.number()? {
             let period = r.small("period")?;
             let bytes: &[u8; BYTES] = r
@@ -282,9 +282,9 @@ fn get_records(r: &mut Reader<'_>) -> Result<Vec<Record>, DecodeError> {
                 .expect("the slice has the size of a cell");
             records.push(Record {
                 name,
-                ring,
+                resolution,
                 period,
-                cell: Cell::decode(ring, period, bytes),
+                cell: Cell::decode(resolution, period, bytes),
             });
         }
     }
@@ -314,9 +314,12 @@ fn get_slowest(r: &mut Reader<'_>, records: &mut [Record]) -> Result<(), DecodeE
     Ok(())
 }
 
-fn get_ring(r: &mut Reader<'_>) -> Result<Ring, DecodeError> {
-    let ring = r.small::<usize>("ring")?;
-    Ring::ALL.get(ring).copied().ok_or(DecodeError::TooLong)
+fn get_resolution(r: &mut Reader<'_>) -> Result<Resolution, DecodeError> {
+    let resolution = r.small::<usize>("resolution")?;
+    Resolution::ALL
+        .get(resolution)
+        .copied()
+        .ok_or(DecodeError::TooLong)
 }
 
 pub(crate) fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
@@ -338,15 +341,15 @@ mod tests {
             gap: Some((Wall(12), Wall(13))),
             can_repair: true,
             digests: vec![(5, [6, 7, 8, 9])],
-            wanted: vec![(10, Ring::Days)],
+            wanted: vec![(10, Resolution::Days)],
             incomplete: vec![11],
         }
     }
 
     fn messages() -> Vec<Message> {
-        let record = |name, ring, period| Record {
+        let record = |name, resolution, period| Record {
             name,
-            ring,
+            resolution,
             period,
             cell: Cell {
                 up_ms: 1_000,
@@ -358,13 +361,13 @@ mod tests {
             },
         };
         let records = vec![
-            record(1, Ring::Hours, 5),
-            record(1, Ring::Hours, 6),
-            record(2, Ring::Weeks, 6),
+            record(1, Resolution::Hours, 5),
+            record(1, Resolution::Hours, 6),
+            record(2, Resolution::Weeks, 6),
         ];
         vec![
             Message::Cells(records.clone()),
-            Message::Request(9, vec![(Ring::Days, 1, 30)], vec![5, 6]),
+            Message::Request(9, vec![(Resolution::Days, 1, 30)], vec![5, 6]),
             Message::Response(7, records),
         ]
     }

@@ -10,7 +10,7 @@ use crate::History;
 use crate::block::{has_blocks, name_in, offset, start_of};
 use crate::cell::{BYTES, Cell};
 use crate::pager::{Broken, Pages};
-use crate::ring::Ring;
+use crate::resolution::Resolution;
 
 const MAGIC_1: &[u8; 16] = b"roundsman hist 1";
 const GROUP: usize = 256;
@@ -58,7 +58,9 @@ impl History {
         self.cell_store.pager.damaged += u64::from(!header.starts_with(MAGIC_1));
         let hour = Some(hour).filter(|hour| *hour > 0 && header.starts_with(MAGIC_1));
         // Format 1 updated its header once an hour, so the last write was by the end of that hour.
-        let written = hour.map_or(self.wall, |hour| Ring::Hours.start(hour.saturating_add(1)));
+        let written = hour.map_or(self.wall, |hour| {
+            Resolution::Hours.start(hour.saturating_add(1))
+        });
 
         let mut bytes = vec![0; GROUP_BYTES];
         for at in (offset(0)..old.size()).step_by(GROUP_BYTES) {
@@ -86,28 +88,39 @@ impl History {
         let stopped = if self.wall <= written {
             self.wall
         } else {
-            Wall(written.0 - Ring::Hours.period_ms())
+            Wall(written.0 - Resolution::Hours.period_ms())
         };
 
-        for ring in Ring::ALL {
+        for resolution in Resolution::ALL {
             // The file stores only a one-byte tag of each period number. Either the file's time or the clock
             // may be wrong, so try the periods near both. For `Minutes`, try only the file's time, because
             // the tags of five-minute periods repeat every 3 weeks.
-            let clocks = [Some(written), (ring != Ring::Minutes).then_some(self.wall)];
-            for last in clocks.into_iter().flatten().map(|at| ring.period_at(at)) {
+            let clocks = [
+                Some(written),
+                (resolution != Resolution::Minutes).then_some(self.wall),
+            ];
+            for last in clocks
+                .into_iter()
+                .flatten()
+                .map(|at| resolution.period_at(at))
+            {
                 let mut has_begun = false;
-                for period in last.saturating_sub(ring.count() + 12)..=last.saturating_add(12) {
-                    let mut cell =
-                        Cell::decode(ring, period, slots[(period % ring.count()) as usize]);
+                for period in last.saturating_sub(resolution.count() + 12)..=last.saturating_add(12)
+                {
+                    let mut cell = Cell::decode(
+                        resolution,
+                        period,
+                        slots[(period % resolution.count()) as usize],
+                    );
                     has_begun |= !cell.is_empty();
                     // Format 1 does not record whether maintenance excluded an outage. Assume an exclusion in
                     // every period in which the old process was recording.
                     cell.has_exclusion =
-                        has_begun && (!cell.is_empty() || ring.start(period) <= stopped);
-                    self.cell_store.put(location, ring, period, cell);
+                        has_begun && (!cell.is_empty() || resolution.start(period) <= stopped);
+                    self.cell_store.put(location, resolution, period, cell);
                 }
             }
-            slots = &slots[ring.count() as usize..];
+            slots = &slots[resolution.count() as usize..];
         }
     }
 }

@@ -9,7 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use base::Wall;
 
 use crate::block::{self, BLOCK, EMPTY, Entries, GROUP, HEADER, Header, Key, offset};
-use crate::{Defect, Ring, Slowest, TargetHistory};
+use crate::{Defect, Resolution, Slowest, TargetHistory};
 
 /// Persistent storage with random access. Bytes that were never written read as zeros.
 pub trait Pages: std::fmt::Debug + Send {
@@ -158,9 +158,9 @@ impl Pager {
     /// Adds a lost block's period to the time span of lost data. Without a key, all past time is added.
     pub(crate) fn lose(&mut self, key: Option<Key>) {
         match key {
-            Some(Key::Cells(_, ring, period)) => {
-                let from = ring.start(period);
-                let until = ring.start(period.saturating_add(1));
+            Some(Key::Cells(_, resolution, period)) => {
+                let from = resolution.start(period);
+                let until = resolution.start(period.saturating_add(1));
                 self.widen_gap(
                     from,
                     if from < self.now {
@@ -407,13 +407,13 @@ impl Export {
             let names = blocks.entry(Key::Names(group, 0)).or_insert(EMPTY);
             names[place] = block::entry_of(name);
 
-            for ((ring, period), cell) in periods {
+            for ((resolution, period), cell) in periods {
                 let cells = blocks
-                    .entry(Key::Cells(group, ring, period))
+                    .entry(Key::Cells(group, resolution, period))
                     .or_insert(EMPTY);
-                cells[place] = cell.pack(ring);
+                cells[place] = cell.pack(resolution);
 
-                if ring == Ring::Hours && cell.slowest != Slowest::NONE {
+                if resolution == Resolution::Hours && cell.slowest != Slowest::NONE {
                     let checks = blocks.entry(Key::slowest(group, period)).or_insert(EMPTY);
                     cell.slowest.write(&mut checks[place], period);
                 }

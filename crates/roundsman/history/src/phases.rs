@@ -3,7 +3,7 @@
 use base::{Slot, Wall};
 
 use crate::ledger::{Ledger, Month};
-use crate::{History, Ring, last_run};
+use crate::{History, Resolution, last_run};
 
 impl History {
     /// Starts to keep a ledger. Call this before the first input.
@@ -36,7 +36,7 @@ impl History {
 
     /// Continues in the next month's file if the period in progress belongs there.
     pub(crate) fn follow_month(&mut self) {
-        let month = Month::of(Ring::Minutes.start(self.period));
+        let month = Month::of(Resolution::Minutes.start(self.period));
         let last = self.ledger.as_ref().map(Ledger::month);
         if let Some(last) = last.filter(|it| *it < month) {
             self.end_log(last.end());

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use base::{Duration, Time};
 
 use crate::message::{Extension, NAMES_MAX, RECORDS_MAX};
-use crate::{Cell, History, Message, Output, Record, Ring, Slice};
+use crate::{Cell, History, Message, Output, Record, Resolution, Slice};
 
 /// How long peers have to respond.
 const TIMEOUT: Duration = Duration::from_millis(400);
 
 /// One target's uptime history, by period.
-pub type TargetHistory = BTreeMap<(Ring, u32), Cell>;
+pub type TargetHistory = BTreeMap<(Resolution, u32), Cell>;
 
 /// A request for the history of some targets.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,16 +31,17 @@ impl Question {
     /// The most targets whose history for these periods fits in one message.
     #[must_use]
     pub fn targets_max(slices: &[Slice]) -> usize {
-        let periods =
-            |(ring, from, to): &Slice| to.saturating_sub(*from).min(ring.count()) as usize + 1;
+        let periods = |(resolution, from, to): &Slice| {
+            to.saturating_sub(*from).min(resolution.count()) as usize + 1
+        };
         (RECORDS_MAX / slices.iter().map(periods).sum::<usize>().max(1)).clamp(1, NAMES_MAX / 2)
     }
 }
 
 /// Marks the last period of each range as partial, because the result may lack recorded data.
 pub(crate) fn mark_partial(history: &mut TargetHistory, slices: &[Slice]) {
-    for (ring, _, last) in slices {
-        let cell = history.entry((*ring, *last)).or_default();
+    for (resolution, _, last) in slices {
+        let cell = history.entry((*resolution, *last)).or_default();
         cell.is_partial = true;
         cell.is_uncertain = true;
     }
@@ -79,7 +80,10 @@ impl History {
         let accumulator = accumulator.map(|accumulator| {
             (
                 period,
-                accumulator.added_to(self.cell_store.get(location, Ring::Minutes, period), period),
+                accumulator.added_to(
+                    self.cell_store.get(location, Resolution::Minutes, period),
+                    period,
+                ),
             )
         });
         let of = |slice: &Slice| {
@@ -99,12 +103,12 @@ impl History {
     }
 
     fn is_complete(&self, name: u64, slices: &[Slice]) -> bool {
-        let is_lost = |(ring, first, _): &Slice| {
+        let is_lost = |(resolution, first, _): &Slice| {
             self.cell_store
                 .pager
                 .header
                 .gap
-                .is_some_and(|(_, until)| until > ring.start(*first))
+                .is_some_and(|(_, until)| until > resolution.start(*first))
         };
         self.has_copy(name) && !slices.iter().any(is_lost)
     }
@@ -117,7 +121,7 @@ impl History {
             let records = self.read_local(*name, &query.slices).into_iter();
             histories.push(
                 records
-                    .map(|record| ((record.ring, record.period), record.cell))
+                    .map(|record| ((record.resolution, record.period), record.cell))
                     .collect(),
             );
             complete.push(self.is_complete(*name, &query.slices));
@@ -187,7 +191,7 @@ impl History {
         for record in records {
             if let Some(at) = indexes.get(&record.name) {
                 let cell = pending.histories[*at]
-                    .entry((record.ring, record.period))
+                    .entry((record.resolution, record.period))
                     .or_default();
                 *cell = cell.or(record.cell);
             }

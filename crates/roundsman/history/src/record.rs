@@ -10,7 +10,7 @@ use model::State;
 
 use crate::NOTES_LAG;
 use crate::accumulator::{Accumulator, Seen, Terms, is_set_back};
-use crate::{Defect, History, Ring, Slowest};
+use crate::{Defect, History, Resolution, Slowest};
 
 /// Something that happened to a target on this node, and that the history must record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl History {
                 // The state change may be old, or timed by another node's clock. Clamp `at` to this period.
                 let at = self
                     .corrected_time(at)
-                    .max(Ring::Minutes.start(self.period))
+                    .max(Resolution::Minutes.start(self.period))
                     .min(self.wall);
                 if let Some(slot) = slot {
                     self.update(slot, at, |accumulator| accumulator.turned(at, to));
@@ -111,7 +111,7 @@ impl History {
         self.close_ended_periods(from);
         self.close(from);
         self.end_log(from);
-        self.enter_period(Ring::Minutes.period_at(self.wall));
+        self.enter_period(Resolution::Minutes.period_at(self.wall));
         self.accumulators
             .iter_mut()
             .flatten()
@@ -165,7 +165,7 @@ impl History {
         if recent.any(|period| {
             !self
                 .cell_store
-                .get(location, Ring::Minutes, period)
+                .get(location, Resolution::Minutes, period)
                 .is_empty()
         }) && let Some(accumulator) = self.at(slot)
         {
@@ -175,15 +175,15 @@ impl History {
     }
 
     pub(crate) fn close_ended_periods(&mut self, wall: Wall) {
-        let period = Ring::Minutes.period_at(wall);
-        if is_set_back(Ring::Minutes.start(self.period), wall) {
-            self.end_log(Ring::Minutes.start(self.period));
+        let period = Resolution::Minutes.period_at(wall);
+        if is_set_back(Resolution::Minutes.start(self.period), wall) {
+            self.end_log(Resolution::Minutes.start(self.period));
             self.close(wall);
             self.enter_period(period);
             self.restart_log(wall);
         }
         while self.period < period {
-            let is_over = !self.close(Ring::Minutes.start(self.period + 1));
+            let is_over = !self.close(Resolution::Minutes.start(self.period + 1));
             self.enter_period(if is_over { period } else { self.period + 1 });
             self.follow_month();
         }
@@ -222,12 +222,17 @@ impl History {
         let Some(location) = self.cell_store.location(name) else {
             return;
         };
-        let cell =
-            accumulator.added_to(self.cell_store.get(location, Ring::Minutes, period), period);
+        let cell = accumulator.added_to(
+            self.cell_store.get(location, Resolution::Minutes, period),
+            period,
+        );
         if !Defect::CheckpointsAddUp.is_in(self.defect) {
             accumulator.saved();
         }
-        if self.cell_store.put(location, Ring::Minutes, period, cell) {
+        if self
+            .cell_store
+            .put(location, Resolution::Minutes, period, cell)
+        {
             self.replicate(location, name, period);
         }
         self.save_slowest_if_very_slow(slot);

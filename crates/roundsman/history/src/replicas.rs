@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use health::{MemberState, Row, View};
 use model::Locations;
 use ownership::{Member, Standing, TOP, order};
 
 use crate::{Layout, Slice, TargetHistory, mark_partial, name_of};
-use health::{MemberState, Row, View};
 
 /// The nodes that keep the history of each target in one view: its owner and standbys.
 ///

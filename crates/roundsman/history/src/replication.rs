@@ -1,7 +1,7 @@
 //! Keeps the history of each target on its owner and standbys.
 //!
 //! Replication is push-based. When a target's replicas change or one restarts, each node that holds the
-//! target's history sends an *offer*: one checksum per ring. The replica requests the rings that
+//! target's history sends an *offer*: one checksum per resolution. The replica requests the resolutions that
 //! differ. New cells are sent without an offer. Only one request per peer is in flight, and it is repeated
 //! until it is acknowledged, which also paces a large copy. Each response says whether its sender has more to
 //! send, so a new replica knows when its copy is complete.
@@ -14,7 +14,7 @@ use base::{Duration, Time, Wall, hash64};
 use crate::block::GROUP;
 use crate::cell_store::Location;
 use crate::message::{Extension, NAMES_MAX, RECORDS_MAX};
-use crate::{Defect, History, Layout, Message, Output, Record, Ring, Slice};
+use crate::{Defect, History, Layout, Message, Output, Record, Resolution, Slice};
 
 /// The wait before an unacknowledged request is first repeated. Later waits grow up to `RETRY_MAX`.
 const RETRY: Duration = Duration::from_millis(500);
@@ -50,7 +50,7 @@ struct Link {
     share: u64,
     /// The targets whose checksums are to be sent to the peer, in file order so that each block is read once.
     offers: BTreeSet<(Location, u64)>,
-    wanted: Vec<(u64, Ring)>,
+    wanted: Vec<(u64, Resolution)>,
     /// The targets with new cells to send, each with the earliest period that has changed.
     recent: BTreeMap<(Location, u64), u32>,
     request: Option<Request>,
@@ -227,7 +227,7 @@ impl History {
             let first = link.recent.entry((location, name)).or_insert(period);
             *first = period.min(*first);
             // If the oldest unsent period has already expired, offer the target's whole history instead.
-            if period - *first >= Ring::Minutes.count() {
+            if period - *first >= Resolution::Minutes.count() {
                 link.offers.insert((location, name));
             }
         });
@@ -301,11 +301,15 @@ impl History {
         };
 
         let message = if is_offer {
-            let window = |ring: Ring| {
-                let last = ring.period_at(self.wall);
-                (ring, last.saturating_sub(ring.count() - 1), last)
+            let window = |resolution: Resolution| {
+                let last = resolution.period_at(self.wall);
+                (
+                    resolution,
+                    last.saturating_sub(resolution.count() - 1),
+                    last,
+                )
             };
-            let windows = Ring::ALL.map(window);
+            let windows = Resolution::ALL.map(window);
             for (_, name) in std::iter::from_fn(|| link.offers.pop_first()).take(GROUP) {
                 extension
                     .digests
@@ -332,13 +336,13 @@ impl History {
         while records.len() < RECORDS_MAX / 2
             && let Some(((_, name), first)) = link.recent.pop_first()
         {
-            records.extend(self.stored(name, (Ring::Minutes, first, u32::MAX)));
+            records.extend(self.stored(name, (Resolution::Minutes, first, u32::MAX)));
         }
         while records.len() < RECORDS_MAX
-            && let Some((name, ring)) = link.wanted.pop()
+            && let Some((name, resolution)) = link.wanted.pop()
         {
-            // Send all periods of the ring: if either node's clock is wrong, a time range would miss some.
-            records.extend(self.stored(name, (ring, 0, u32::MAX)));
+            // Send all periods of the resolution: if either node's clock is wrong, a time range would miss some.
+            records.extend(self.stored(name, (resolution, 0, u32::MAX)));
         }
         records
     }
@@ -446,7 +450,7 @@ impl History {
             for record in records {
                 is_changed |=
                     self.cell_store
-                        .put(location, record.ring, record.period, record.cell);
+                        .put(location, record.resolution, record.period, record.cell);
             }
             // If the sender mistook this node for a replica, offer the new history to the real replicas.
             if is_changed && !self.replication.layout.is_mine(name) {
@@ -458,7 +462,7 @@ impl History {
         }
     }
 
-    /// Compares the checksums that a peer has sent with the local ones, and requests the rings that differ.
+    /// Compares the checksums that a peer has sent with the local ones, and requests the resolutions that differ.
     fn compare(&mut self, peer: &Arc<str>, windows: &[Slice], offer: &Extension) {
         let mut response = self.extension(peer);
         for (name, digests) in offer.digests.iter().take(NAMES_MAX) {

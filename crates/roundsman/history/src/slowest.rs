@@ -7,7 +7,7 @@
 use base::{Duration, Wall};
 use model::{Phase, Phases};
 
-use crate::{Cell, Ring, Slice, Step, TargetHistory};
+use crate::{Cell, Resolution, Slice, Step, TargetHistory};
 
 /// The size of a stored [`Slowest`].
 pub(crate) const BYTES: usize = 6;
@@ -67,19 +67,19 @@ impl SlowestCheck {
     /// The details may be missing, or belong to another check, after a crash or if only the cell has recorded
     /// some of the time. They are therefore returned only if they agree with the cells.
     #[must_use]
-    pub fn within(history: &TargetHistory, (ring, first, last): Slice) -> Option<Self> {
-        let cells = history.range((ring, first)..=(ring, last));
+    pub fn within(history: &TargetHistory, (resolution, first, last): Slice) -> Option<Self> {
+        let cells = history.range((resolution, first)..=(resolution, last));
         let longest = cells.clone().map(|(_, cell)| cell.longest()).max()?;
 
         cells
             .filter(|(_, cell)| cell.longest() == longest)
-            .filter_map(|((_, period), cell)| Self::of_cell(cell, ring, *period))
+            .filter_map(|((_, period), cell)| Self::of_cell(cell, resolution, *period))
             .max_by_key(|check| check.took)
     }
 
-    fn of_cell(cell: &Cell, ring: Ring, period: u32) -> Option<Self> {
-        let check = cell.slowest.check(ring.hour_of(period)?)?;
-        let is_in_period = ring.period_at(check.at) == period;
+    fn of_cell(cell: &Cell, resolution: Resolution, period: u32) -> Option<Self> {
+        let check = cell.slowest.check(resolution.hour_of(period)?)?;
+        let is_in_period = resolution.period_at(check.at) == period;
         let is_longest = cell.slowest.step() == cell.longest();
         (is_in_period && is_longest).then_some(check)
     }
@@ -144,7 +144,7 @@ impl Slowest {
         let from_middle = substep as f64 + 0.5 - SUBSTEPS as f64 / 2.0;
         let micros = (middle * (from_middle / SUBSTEPS_PER_DOUBLING).exp2()).round() as u64;
         Some(SlowestCheck {
-            at: Wall(Ring::Hours.start(hour).0 + second.cast_signed() * 1_000),
+            at: Wall(Resolution::Hours.start(hour).0 + second.cast_signed() * 1_000),
             took: Duration::from_micros(micros),
             phases: (longest < Phase::ALL.len()).then(|| phases_of(micros, longest, shares, scale)),
         })
@@ -215,7 +215,7 @@ mod tests {
     const HOUR: u32 = 488_889;
 
     fn encode(second: i64, phases: Phases) -> Slowest {
-        let at = Wall(Ring::Hours.start(HOUR).0 + second * 1_000 + 999);
+        let at = Wall(Resolution::Hours.start(HOUR).0 + second * 1_000 + 999);
         Slowest::new(at, phases.total(), phases)
     }
 
@@ -233,7 +233,7 @@ mod tests {
             let check = encode(second, phases).check(HOUR).unwrap();
             let decoded = check.phases.unwrap();
 
-            assert_eq!(check.at.0, Ring::Hours.start(HOUR).0 + second * 1_000);
+            assert_eq!(check.at.0, Resolution::Hours.start(HOUR).0 + second * 1_000);
             assert!((check.took.as_secs_f64() / total - 1.0).abs() < 0.006);
             assert_eq!(decoded.total(), check.took);
             for phase in Phase::ALL {
@@ -282,7 +282,7 @@ mod tests {
         for _ in 0..20_000 {
             let slowest = Slowest([(); BYTES].map(|()| rng.below(256) as u8));
             let check = slowest.check(HOUR);
-            assert!(check.is_none_or(|check| Ring::Hours.period_at(check.at) == HOUR));
+            assert!(check.is_none_or(|check| Resolution::Hours.period_at(check.at) == HOUR));
         }
     }
 }

@@ -95,16 +95,16 @@ impl Keeper {
         Self::open(File::default(), Wall(BEGIN))
     }
 
-    /// A node on which every ring of target 0 is full, with a second of downtime in each past period.
+    /// A node on which every resolution of target 0 is full, with a second of downtime in each past period.
     fn after_a_year() -> Self {
         let mut node = Self::new();
         let location = node.history.cell_store.location(0).unwrap();
-        for ring in Ring::ALL {
-            let now = ring.period_at(node.wall);
-            for period in now - 2 * ring.count()..now {
+        for resolution in Resolution::ALL {
+            let now = resolution.period_at(node.wall);
+            for period in now - 2 * resolution.count()..now {
                 node.history
                     .cell_store
-                    .put(location, ring, period, cell(9_000, 1_000));
+                    .put(location, resolution, period, cell(9_000, 1_000));
             }
         }
         node.handle(Input::Checkpoint);
@@ -172,18 +172,18 @@ impl Keeper {
         )));
     }
 
-    fn read_history(&mut self, name: u64, rings: &[Ring]) -> TargetHistory {
-        let slice = |ring: &Ring| {
+    fn read_history(&mut self, name: u64, resolutions: &[Resolution]) -> TargetHistory {
+        let slice = |resolution: &Resolution| {
             (
-                *ring,
-                ring.period_at(self.wall) + 1 - ring.count(),
-                ring.period_at(self.wall),
+                *resolution,
+                resolution.period_at(self.wall) + 1 - resolution.count(),
+                resolution.period_at(self.wall),
             )
         };
         self.handle(Input::Request(Question {
             number: 1,
             targets: vec![(name, Vec::new())],
-            slices: rings.iter().map(slice).collect(),
+            slices: resolutions.iter().map(slice).collect(),
         }));
         let Some(Output::Response(_, mut histories, _)) = self.history.outputs.pop_back() else {
             panic!("no result")
@@ -192,8 +192,8 @@ impl Keeper {
     }
 
     /// A target's uptime and downtime in seconds, and whether the history is partial.
-    fn sum(&mut self, name: u64, ring: Ring) -> (u64, u64, bool) {
-        let sum = Sum::of(self.read_history(name, &[ring]).into_values());
+    fn sum(&mut self, name: u64, resolution: Resolution) -> (u64, u64, bool) {
+        let sum = Sum::of(self.read_history(name, &[resolution]).into_values());
         (sum.up_ms / 1_000, sum.down_ms / 1_000, sum.is_partial)
     }
 
@@ -258,14 +258,14 @@ fn an_outage_survives_a_crash_right_after_it_begins() {
     node.check(0..1, State::Down, 0);
     assert!(
         node.restarted(0)
-            .read_history(0, &[Ring::Minutes])
+            .read_history(0, &[Resolution::Minutes])
             .values()
             .any(|cell| cell.down_ms > 0)
     );
     node.advance(12_000);
     node.check(0..1, State::Up, 0);
-    for ring in [Ring::Hours, Ring::Days, Ring::Weeks] {
-        assert_eq!(node.restarted(2 * DAY).sum(0, ring), (20, 12, false));
+    for resolution in [Resolution::Hours, Resolution::Days, Resolution::Weeks] {
+        assert_eq!(node.restarted(2 * DAY).sum(0, resolution), (20, 12, false));
     }
 }
 
@@ -274,7 +274,7 @@ fn a_temporarily_wrong_clock_deletes_no_history() {
     for days in [1, 93, 371, 3_650, -1, -93, -371, -20_000] {
         for is_restart in [false, true] {
             let mut node = Keeper::after_a_year();
-            let before = node.read_history(0, &Ring::ALL);
+            let before = node.read_history(0, &Resolution::ALL);
             node.check(0..1, State::Up, 0);
             for (by, seconds) in [(days * DAY, 600), (-days * DAY - 600_000, 100)] {
                 node.handle(Input::Checkpoint);
@@ -284,7 +284,7 @@ fn a_temporarily_wrong_clock_deletes_no_history() {
                 }
                 node.check(0..1, State::Up, seconds);
             }
-            let after = node.read_history(0, &Ring::ALL);
+            let after = node.read_history(0, &Resolution::ALL);
             for (key, cell) in before {
                 assert_eq!(
                     after.get(&key).map(|kept| kept.down_ms),
@@ -293,7 +293,11 @@ fn a_temporarily_wrong_clock_deletes_no_history() {
                 );
             }
             assert_eq!(
-                after[&(Ring::Minutes, Ring::Minutes.period_at(node.wall))].up_ms,
+                after[&(
+                    Resolution::Minutes,
+                    Resolution::Minutes.period_at(node.wall)
+                )]
+                    .up_ms,
                 100_000
             );
         }
@@ -306,8 +310,8 @@ fn a_new_replica_with_a_wrong_clock_receives_all_history() {
         let (mut a, mut b) = (Keeper::after_a_year(), Keeper::new().restarted(skew));
         exchange(&mut a, &mut b, 1);
         assert_eq!(
-            b.restarted(-skew).read_history(0, &Ring::ALL),
-            a.read_history(0, &Ring::ALL)
+            b.restarted(-skew).read_history(0, &Resolution::ALL),
+            a.read_history(0, &Resolution::ALL)
         );
     }
 }
@@ -323,7 +327,7 @@ fn a_damaged_file_loses_at_most_one_period_per_damaged_block() {
     node.check(0..2, State::Down, 7_000);
     node.handle(Input::Checkpoint);
     let whole = node.file.content().bytes.clone();
-    let before = node.read_history(1, &Ring::ALL);
+    let before = node.read_history(1, &Resolution::ALL);
     let flips = (0..block::HEADER)
         .step_by(5)
         .chain((4_096..whole.len()).step_by(511))
@@ -344,7 +348,7 @@ fn a_damaged_file_loses_at_most_one_period_per_damaged_block() {
         assert!(damaged.history.totals().damaged > 0, "{range:?}");
         let mut again = damaged.restarted(0);
         assert_eq!(again.history.totals().damaged, 0);
-        let after = again.read_history(1, &Ring::ALL);
+        let after = again.read_history(1, &Resolution::ALL);
         let lost = before
             .iter()
             .filter(|(key, cell)| after.get(key).map(Cell::seen_ms) != Some(cell.seen_ms()))
@@ -363,11 +367,11 @@ fn damage_at_run_time_is_found_and_repaired_from_a_peer() {
     b = b.restarted(0);
     b.file.content().bytes.truncate(100_000);
     b.handle(Input::Verify);
-    assert!(b.history.totals().damaged > 0 && b.sum(0, Ring::Weeks).2);
+    assert!(b.history.totals().damaged > 0 && b.sum(0, Resolution::Weeks).2);
     exchange(&mut a, &mut b, 1);
     assert_eq!(
-        b.restarted(0).read_history(0, &Ring::ALL),
-        a.read_history(0, &Ring::ALL)
+        b.restarted(0).read_history(0, &Resolution::ALL),
+        a.read_history(0, &Resolution::ALL)
     );
 }
 
@@ -378,7 +382,7 @@ fn history_that_was_copied_to_a_peer_is_not_sent_again_after_a_restart() {
     a.check(0..2_000, State::Paused, 0);
     exchange(&mut a, &mut b, 2_000);
     assert!(b.history.totals().is_ready && a.history.totals().backlog == 0);
-    assert!((0..2_000).all(|name| b.sum(name, Ring::Hours) == (0, 1_800, false)));
+    assert!((0..2_000).all(|name| b.sum(name, Resolution::Hours) == (0, 1_800, false)));
     assert!(exchange(&mut a.restarted(0), &mut b.restarted(0), 2_000) < 2_000 * 100);
 }
 
@@ -389,29 +393,32 @@ fn a_node_with_an_unresponsive_peer_becomes_ready_with_partial_history_after_ten
     node.advance(9_999);
     assert!(!node.history.totals().is_ready);
     node.advance(1);
-    assert!(node.history.totals().is_ready && node.sum(0, Ring::Days).2);
+    assert!(node.history.totals().is_ready && node.sum(0, Resolution::Days).2);
 }
 
 #[test]
 fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
     let (mut old, mut expected) = (File::default(), TargetHistory::new());
-    old.write(16, &Ring::Hours.period_at(Wall(BEGIN)).to_le_bytes())
+    old.write(16, &Resolution::Hours.period_at(Wall(BEGIN)).to_le_bytes())
         .unwrap();
     old.write(4_096, &block::entry_of(1)).unwrap();
     // `at(page)` is the file offset of the fourth target in the second group of 256 targets.
     let at = |page: u32| 4_096 + (1 << 20) + u64::from(page) * 3_072 + 36;
     old.write(at(0), &block::entry_of(7)).unwrap();
-    for ((ring, page), scale) in Ring::ALL
+    for ((resolution, page), scale) in Resolution::ALL
         .into_iter()
         .zip([1, 25, 195, 288])
         .zip([1, 20, 1_000, 10_000])
     {
-        let now = ring.period_at(Wall(BEGIN));
-        for period in now + 1 - ring.count()..=now {
+        let now = resolution.period_at(Wall(BEGIN));
+        for period in now + 1 - resolution.count()..=now {
             let cell = cell(scale * (9_000 + period % 50), scale * 1_000);
-            old.write(at(page + period % ring.count()), &cell.encode(ring, period))
-                .unwrap();
-            expected.insert((ring, period), cell);
+            old.write(
+                at(page + period % resolution.count()),
+                &cell.encode(resolution, period),
+            )
+            .unwrap();
+            expected.insert((resolution, period), cell);
         }
     }
     for (magic, skew) in [
@@ -425,7 +432,7 @@ fn format_1_is_imported_whole_even_with_a_wrong_clock_or_a_damaged_header() {
         let new = File::default();
         migrations::convert(&mut old, Box::new(new.clone()), Wall(BEGIN + skew)).unwrap();
         let read_history = Keeper::open(new, Wall(BEGIN))
-            .read_history(7, &Ring::ALL)
+            .read_history(7, &Resolution::ALL)
             .into_iter();
         assert_eq!(
             read_history
@@ -443,12 +450,15 @@ fn history_that_a_full_disk_rejects_is_saved_once_there_is_space() {
         node.file.content().limit = Some(if is_full_from_the_start { 0 } else { 16_384 });
         node.check(0..1, State::Down, 10_800);
         assert!(node.history.totals().failures > 0);
-        assert_eq!(node.sum(0, Ring::Hours), (0, 10_800, false));
+        assert_eq!(node.sum(0, Resolution::Hours), (0, 10_800, false));
         let mut killed = Keeper::open(File::of(node.file.content().bytes.clone()), node.wall);
-        assert!(is_full_from_the_start || killed.sum(0, Ring::Hours).2);
+        assert!(is_full_from_the_start || killed.sum(0, Resolution::Hours).2);
         node.file.content().limit = None;
         node.advance(2_000);
-        assert_eq!(node.restarted(0).sum(0, Ring::Hours), (0, 10_800, false));
+        assert_eq!(
+            node.restarted(0).sum(0, Resolution::Hours),
+            (0, 10_800, false)
+        );
     }
 }
 
@@ -459,13 +469,13 @@ fn downtime_and_checkpoints_are_committed_at_once_but_healthy_time_is_not() {
     assert!(node.file.content().committed.is_empty());
     let committed = |node: &Keeper| {
         let file = File::of(node.file.content().committed.clone());
-        Keeper::open(file, node.wall).sum(0, Ring::Hours)
+        Keeper::open(file, node.wall).sum(0, Resolution::Hours)
     };
     node.check(0..1, State::Down, 10);
     node.check(0..1, State::Up, 30);
     assert_eq!(committed(&node).1, 10);
     node.handle(Input::Checkpoint);
-    assert_eq!(committed(&node).0, node.sum(0, Ring::Hours).0);
+    assert_eq!(committed(&node).0, node.sum(0, Resolution::Hours).0);
 }
 
 #[test]
@@ -518,7 +528,7 @@ fn the_previous_owners_state_counts_as_uptime_only_if_the_target_has_recent_hist
             Note::Trusted(Slot(0), node.wall, State::Up, Duration::from_hours(1)),
         ]));
         node.advance(7_200_000);
-        assert_eq!(node.sum(0, Ring::Hours), (up, 0, false));
+        assert_eq!(node.sum(0, Resolution::Hours), (up, 0, false));
     }
 }
 
@@ -529,7 +539,7 @@ fn no_uptime_is_counted_after_check_results_were_dropped() {
     node.handle(Input::Checkpoint);
     node.handle(Input::Notes(vec![Note::Dropped]));
     node.advance(600_000);
-    assert_eq!(node.restarted(0).sum(0, Ring::Weeks).0, 10);
+    assert_eq!(node.restarted(0).sum(0, Resolution::Weeks).0, 10);
 }
 
 #[test]
@@ -541,13 +551,13 @@ fn syncing_a_damaged_file_with_a_new_peer_leaves_the_history_partial_on_both() {
     for _ in 0..2 {
         (a, b) = (a.restarted(0), b.restarted(0));
         exchange(&mut a, &mut b, 1);
-        assert!(a.sum(0, Ring::Weeks).2 && b.sum(0, Ring::Weeks).2);
+        assert!(a.sum(0, Resolution::Weeks).2 && b.sum(0, Resolution::Weeks).2);
     }
 }
 
 #[test]
 fn history_appended_to_an_export_replaces_the_exported_history_of_the_same_target() {
-    let year = Keeper::after_a_year().read_history(0, &Ring::ALL);
+    let year = Keeper::after_a_year().read_history(0, &Resolution::ALL);
     let mut node = Keeper::new();
     node.check(0..2, State::Down, 7);
     node.handle(Input::Checkpoint);
@@ -560,20 +570,20 @@ fn history_appended_to_an_export_replaces_the_exported_history_of_the_same_targe
         copy.write(at, &bytes).unwrap();
     }
     let mut restored = Keeper::open(copy, node.wall);
-    assert_eq!(restored.sum(0, Ring::Days), (0, 7, false));
+    assert_eq!(restored.sum(0, Resolution::Days), (0, 7, false));
     restored = restored.restarted(0);
     for name in [1, 89, 91] {
-        assert_eq!(restored.read_history(name, &Ring::ALL), year);
+        assert_eq!(restored.read_history(name, &Resolution::ALL), year);
     }
 }
 
 #[test]
 fn all_resolutions_report_the_same_uptime_across_a_week_boundary() {
-    let end = Ring::Weeks.start(Ring::Weeks.period_at(Wall(BEGIN)));
+    let end = Resolution::Weeks.start(Resolution::Weeks.period_at(Wall(BEGIN)));
     let mut node = Keeper::open(File::default(), Wall(end.0 - 61_237));
     node.check(0..1, State::Up, 3_000);
-    for ring in Ring::ALL {
-        let sum = Sum::of(node.read_history(0, &[ring]).into_values());
-        assert_eq!(sum.up_ms, 3_000_000, "{ring:?}");
+    for resolution in Resolution::ALL {
+        let sum = Sum::of(node.read_history(0, &[resolution]).into_values());
+        assert_eq!(sum.up_ms, 3_000_000, "{resolution:?}");
     }
 }

@@ -19,7 +19,7 @@ use base::{Duration, Time, Wall};
 use health::journal::Incident;
 use health::{Row, State, View};
 use history::ledger::{Month, Profile, Record, Span, Spans, Status, Summary, Timelines};
-use history::{Ring, TargetHistory, name_of};
+use history::{Resolution, TargetHistory, name_of};
 use tokio::runtime::Handle;
 
 use crate::error::Error;
@@ -229,7 +229,7 @@ impl<'a> Conversion<'a> {
             .filter(|it| span_of(*it.0).until <= range.until);
         row.state() == State::Up
             && !row.awaits_first_heartbeat()
-            && row.since().0.max(range.from) + Ring::Hours.period_ms() < range.until
+            && row.since().0.max(range.from) + Resolution::Hours.period_ms() < range.until
             && periods.all(|(_, cell)| cell.up_ms == 0)
     }
 }

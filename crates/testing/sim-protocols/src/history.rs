@@ -9,7 +9,7 @@ mod pages;
 
 use base::{Duration, Wall};
 use health::State;
-use history::{Defect, Ring, Slice};
+use history::{Defect, Resolution, Slice};
 
 use cluster::{Cluster, TARGETS};
 use pages::File;
@@ -175,7 +175,7 @@ impl Run {
     }
 
     fn crash(&mut self, owner: usize) -> Result<(), Violation> {
-        let began = Ring::Minutes.period_at(self.cluster.now());
+        let began = Resolution::Minutes.period_at(self.cluster.now());
         for state in [State::Down, State::Up] {
             self.cluster.check(0, state);
             self.cluster.pass(Duration::from_secs(5));
@@ -193,7 +193,11 @@ impl Run {
             owner,
             0,
             &self.cluster.replicas(0),
-            &[(Ring::Minutes, began, Ring::Minutes.period_at(now))],
+            &[(
+                Resolution::Minutes,
+                began,
+                Resolution::Minutes.period_at(now),
+            )],
         );
         match periods.values().map(|cell| cell.down_ms).sum::<u32>() {
             5_000.. => Ok(()),
@@ -306,11 +310,14 @@ impl Run {
     }
 
     fn has_misdated_time(&self, period: u32) -> bool {
-        let (from, until) = (Ring::Minutes.start(period), Ring::Minutes.start(period + 1));
+        let (from, until) = (
+            Resolution::Minutes.start(period),
+            Resolution::Minutes.start(period + 1),
+        );
         self.misdated.iter().any(|(a, b)| *a < until && from < *b)
     }
 
-    /// Compares every period of every ring that ends by `limit` with the truth.
+    /// Compares every period of every resolution that ends by `limit` with the truth.
     fn compare(
         &mut self,
         reader: usize,
@@ -318,21 +325,22 @@ impl Run {
         peers: &[usize],
         limit: Wall,
     ) -> Result<(), Violation> {
-        let slices: [Slice; 4] = Ring::ALL.map(|ring| {
-            let last = ring.period_at(self.cluster.now());
-            (ring, last + 1 - ring.count(), last)
+        let slices: [Slice; 4] = Resolution::ALL.map(|resolution| {
+            let last = resolution.period_at(self.cluster.now());
+            (resolution, last + 1 - resolution.count(), last)
         });
         let periods = self.cluster.read(reader, target, peers, &slices);
 
-        for (ring, first, last) in slices {
-            let slack = match ring {
-                Ring::Minutes | Ring::Hours | Ring::Days => SLACK,
-                Ring::Weeks => WEEK_SLACK,
+        for (resolution, first, last) in slices {
+            let slack = match resolution {
+                Resolution::Minutes | Resolution::Hours | Resolution::Days => SLACK,
+                Resolution::Weeks => WEEK_SLACK,
             };
-            for period in (first..=last).filter(|period| ring.start(period + 1) <= limit) {
-                let (from, until) = (ring.start(period), ring.start(period + 1));
-                let parts = self.cluster.truth[target]
-                    .range(Ring::Minutes.period_at(from)..Ring::Minutes.period_at(until));
+            for period in (first..=last).filter(|period| resolution.start(period + 1) <= limit) {
+                let (from, until) = (resolution.start(period), resolution.start(period + 1));
+                let parts = self.cluster.truth[target].range(
+                    Resolution::Minutes.period_at(from)..Resolution::Minutes.period_at(until),
+                );
                 // A period that also holds misdated time is scaled down to its length, by at most half.
                 let overfull = parts.clone().filter(|it| self.has_misdated_time(*it.0));
                 let scaled: u64 = overfull.map(|(_, part)| part.1 / 2).sum();
@@ -345,7 +353,10 @@ impl Run {
                 let misdated: u64 = self.misdated.iter().map(overlap).sum();
                 let excused: u64 = self.excused.iter().map(overlap).sum();
 
-                let cell = periods.get(&(ring, period)).copied().unwrap_or_default();
+                let cell = periods
+                    .get(&(resolution, period))
+                    .copied()
+                    .unwrap_or_default();
                 let (seen, shown) = (cell.seen_ms(), u64::from(cell.down_ms));
                 let (missing, extra) = (excused + slack, misdated + slack);
                 // History that is dated before the first result makes the time up to that result a gap.
@@ -368,7 +379,7 @@ impl Run {
                 return Err((
                     violated,
                     format!(
-                        "target {target}, {ring:?} {period} of {last}: {up} ms up and {down} ms down, but node {reader} has {cell:?}"
+                        "target {target}, {resolution:?} {period} of {last}: {up} ms up and {down} ms down, but node {reader} has {cell:?}"
                     ),
                 ));
             }

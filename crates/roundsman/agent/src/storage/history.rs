@@ -22,7 +22,7 @@ use base::{Duration, Time, Wall};
 use health::{Row, View};
 use history::ledger::Rosters;
 pub use history::name_of;
-use history::{HistoryTotals, Note, Question, Replicas, Ring, STALLED, Slice, TargetHistory};
+use history::{HistoryTotals, Note, Question, Replicas, Resolution, STALLED, Slice, TargetHistory};
 use net::clock::Clock;
 
 use excerpts::Excerpts;
@@ -224,6 +224,6 @@ impl HistoryHandle {
 
 /// The periods that cover the last `over`.
 pub fn slice(over: Duration, now: Wall) -> Slice {
-    let (ring, from) = Ring::for_the_last(over, now);
-    (ring, from, ring.period_at(now))
+    let (resolution, from) = Resolution::for_the_last(over, now);
+    (resolution, from, resolution.period_at(now))
 }

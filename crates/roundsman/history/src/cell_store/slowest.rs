@@ -5,11 +5,11 @@
 use super::{CellStore, Location, SPARE, period_to_evict};
 use crate::block::Key;
 use crate::slowest::{BYTES, Slowest};
-use crate::{Cell, Ring, Slice};
+use crate::{Cell, Resolution, Slice};
 
 /// The number of blocks that a group keeps. They span as many hours as its cells, so that both are replaced
 /// at the same time, and blocks that share a disk page keep sharing it.
-const PAIRS_KEPT: usize = (Ring::Hours.count() as usize + SPARE) / 2;
+const PAIRS_KEPT: usize = (Resolution::Hours.count() as usize + SPARE) / 2;
 
 impl Slowest {
     /// Reads the check of `hour` from the entry of its pair.
@@ -31,11 +31,11 @@ impl CellStore {
         slice: Slice,
         in_progress: Option<(u32, Cell)>,
     ) -> Vec<(u32, Cell)> {
-        let (ring, ..) = slice;
+        let (resolution, ..) = slice;
         let mut cells = self.cells(location, slice, in_progress);
 
         for (period, cell) in &mut cells {
-            if let Some(hour) = ring.hour_of(*period) {
+            if let Some(hour) = resolution.hour_of(*period) {
                 let entry = self.entry(Key::slowest(location.0, hour), location);
                 cell.slowest = Slowest::read(&entry, hour);
             }
@@ -65,7 +65,7 @@ impl CellStore {
             return true;
         }
 
-        let current = Ring::Hours.period_at(self.pager.now) / 2;
+        let current = Resolution::Hours.period_at(self.pager.now) / 2;
         let victim = period_to_evict(&self.stored_pairs(group), pair, current, PAIRS_KEPT);
         if let Some(victim) = victim {
             self.pager.remove(Key::Slowest(group, victim));

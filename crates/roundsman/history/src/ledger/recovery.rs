@@ -6,7 +6,7 @@
 use base::{Wall, hash64};
 
 use super::{Ledger, Mark, Month, Record};
-use crate::Ring;
+use crate::Resolution;
 
 /// Identifies a log and its length.
 pub(crate) type Marker = [u8; 5];
@@ -57,7 +57,7 @@ impl Ledger {
 
         // A first process that ran only briefly leaves no marker either. Its log ends before the estimated
         // stop, by up to one period, or a little more after a crash.
-        let period = Ring::Minutes.period_ms();
+        let period = Resolution::Minutes.period_ms();
         let slack = if buckets.is_stop_estimated {
             2 * period
         } else {

@@ -7,12 +7,12 @@
 use base::{Slot, Wall};
 
 use crate::slowest::Slowest;
-use crate::{History, Record, Ring, Seen, Step};
+use crate::{History, Record, Resolution, Seen, Step};
 
 impl History {
     /// The hour that contains the period in progress.
     fn hour(&self) -> u32 {
-        Ring::Hours.period_at(Ring::Minutes.start(self.period))
+        Resolution::Hours.period_at(Resolution::Minutes.start(self.period))
     }
 
     /// Remembers a check if it is the slowest so far.
@@ -23,8 +23,8 @@ impl History {
         };
 
         // A late note counts towards the period in progress, so its time must lie in that period too.
-        let start = Ring::Minutes.start(self.period);
-        let end = Wall(start.0 + Ring::Minutes.period_ms() - 1);
+        let start = Resolution::Minutes.start(self.period);
+        let end = Wall(start.0 + Resolution::Minutes.period_ms() - 1);
         let check = Slowest::new(seen.at.clamp(start, end), took, seen.phases);
 
         let slowest = &mut self.unsaved_slowest[slot.index()];
@@ -33,7 +33,7 @@ impl History {
 
     /// Makes `period` the period in progress, and stores the slowest checks if that ends their hour.
     pub(super) fn enter_period(&mut self, period: u32) {
-        if Ring::Minutes.hour_of(period) != Some(self.hour()) {
+        if Resolution::Minutes.hour_of(period) != Some(self.hour()) {
             self.save_all_slowest();
         }
         self.period = period;
@@ -75,9 +75,11 @@ impl History {
         }
 
         // The check travels with any cell of its hour. The latest one is sent anyway, unless it is empty.
-        let latest = self.cell_store.get(location, Ring::Minutes, self.period);
+        let latest = self
+            .cell_store
+            .get(location, Resolution::Minutes, self.period);
         let period = if latest.is_empty() {
-            Ring::Minutes.period_at(check.at)
+            Resolution::Minutes.period_at(check.at)
         } else {
             self.period
         };
@@ -90,7 +92,7 @@ impl History {
         let hour = self.hour();
 
         for record in records {
-            if record.ring.hour_of(record.period) == Some(hour) {
+            if record.resolution.hour_of(record.period) == Some(hour) {
                 record.cell.slowest = record.cell.slowest.max(unsaved);
             }
         }

@@ -40,9 +40,9 @@ fn newer_history_is_kept_and_nothing_counts_twice() {
     for (backup, existing) in [(&backup, &node.file), (&node.file, &backup)] {
         let (result, mut after) = merged(backup, &[existing, existing], node.wall);
         assert_eq!((result.lost, result.damaged), (None, vec![Some(0); 2]));
-        for ring in [Ring::Days, Ring::Weeks] {
-            assert_eq!(after.sum(99, ring), (0, 480, false));
-            assert_eq!(after.sum(100, ring), (0, 120, false));
+        for resolution in [Resolution::Days, Resolution::Weeks] {
+            assert_eq!(after.sum(99, resolution), (0, 480, false));
+            assert_eq!(after.sum(100, resolution), (0, 120, false));
         }
         let (until, was_current) = (node.wall, false);
         let last_run = after.history.totals().last_run;
@@ -61,7 +61,7 @@ fn any_damaged_block_loses_nothing_of_the_backup_and_no_time_before_it() {
             let (result, mut after) = merged(&backup, &[&damaged], node.wall);
             assert_eq!(result.damaged, [Some(1)]);
             assert!(result.lost.is_none_or(|it| it.0.0 >= BEGIN + 360_000));
-            let (_, down, is_partial) = after.sum(0, Ring::Weeks);
+            let (_, down, is_partial) = after.sum(0, Resolution::Weeks);
             assert_eq!((down, is_partial), (480, result.lost.is_some()));
         }
     }
@@ -75,7 +75,7 @@ fn lost_time_shrinks_to_what_the_other_side_does_not_cover() {
     for lost in [truncated, File::default(), File::of(vec![7; 9_000])] {
         let (result, mut after) = merged(&backup, &[&lost], node.wall);
         assert_eq!(result.lost, after_backup);
-        assert_eq!(after.sum(0, Ring::Weeks), (0, 360, true));
+        assert_eq!(after.sum(0, Resolution::Weeks), (0, 360, true));
     }
 
     // The file was lost before the backup of another replica was made.
@@ -103,7 +103,7 @@ fn the_time_between_a_backup_and_a_file_that_began_later_counts_as_downtime_of_t
     let mut fresh = Keeper::new().restarted(DAY);
     record(&mut fresh, 0..1, State::Up, 60);
     let (_, mut after) = merged(&backup, &[&fresh.file], fresh.wall);
-    assert_eq!(after.sum(0, Ring::Days), (60, 360, false));
+    assert_eq!(after.sum(0, Resolution::Days), (60, 360, false));
     let last_run = after.history.totals().last_run;
     assert_eq!(last_run.map(|it| it.until), Some(Wall(BEGIN + 360_000)));
 }

@@ -40,9 +40,13 @@ fn summary(check: SlowestCheck) -> (i64, u128) {
 
 /// The [`summary`] of a target's slowest check in the last `hours`.
 fn slowest(node: &mut Keeper, name: u64, hours: u64) -> Option<(i64, u128)> {
-    let (ring, first) = Ring::for_the_last(Duration::from_hours(hours), node.wall);
-    let history = node.read_history(name, &[ring]);
-    SlowestCheck::within(&history, (ring, first, ring.period_at(node.wall))).map(summary)
+    let (resolution, first) = Resolution::for_the_last(Duration::from_hours(hours), node.wall);
+    let history = node.read_history(name, &[resolution]);
+    SlowestCheck::within(
+        &history,
+        (resolution, first, resolution.period_at(node.wall)),
+    )
+    .map(summary)
 }
 
 /// The offsets of the blocks with slowest checks.
@@ -188,7 +192,7 @@ fn a_damaged_block_loses_only_the_slowest_checks() {
     let mut node = node.restarted(0);
     let totals = node.history.totals();
     assert!(totals.damaged == 1 && !totals.has_gap);
-    assert_eq!(node.sum(0, Ring::Hours), (960, 0, false));
+    assert_eq!(node.sum(0, Resolution::Hours), (960, 0, false));
     assert_eq!(slowest(&mut node, 0, 24), None);
 }
 
@@ -256,8 +260,8 @@ fn a_new_replica_receives_the_checks_of_past_hours() {
 fn a_query_on_another_node_gets_the_check_that_the_owner_has_in_memory() {
     let mut owner = after_a_slow_check(900);
     let mut reader = Keeper::open(File::default(), owner.wall);
-    let hour = Ring::Hours.period_at(owner.wall);
-    let slice = (Ring::Hours, hour, hour);
+    let hour = Resolution::Hours.period_at(owner.wall);
+    let slice = (Resolution::Hours, hour, hour);
 
     reader.handle(Input::Request(Question {
         number: 1,
@@ -284,7 +288,7 @@ fn a_restored_backup_has_the_checks_of_local_and_of_appended_targets() {
     while let Some((at, bytes)) = node.history.export(&mut export) {
         backup.write(at, &bytes).unwrap();
     }
-    let remote = (7, node.read_history(0, &Ring::ALL));
+    let remote = (7, node.read_history(0, &Resolution::ALL));
     let (at, bytes) = export.append([remote].into_iter());
     backup.write(at, &bytes).unwrap();
 
@@ -311,10 +315,13 @@ fn a_run_of_up_to_a_day_keeps_its_duration_at_every_resolution_after_a_restart()
         let mut node = node.restarted(1_000);
         let error = |found: f64| (found / f64::from(seconds) - 1.0).abs();
 
-        for ring in Ring::ALL {
-            let sum = Sum::of(node.read_history(0, &[ring]).into_values());
+        for resolution in Resolution::ALL {
+            let sum = Sum::of(node.read_history(0, &[resolution]).into_values());
             let median = sum.latency(50).unwrap() as f64 / 1e6;
-            assert!(error(median) < 0.03, "{seconds} s, {ring:?}: {median}");
+            assert!(
+                error(median) < 0.03,
+                "{seconds} s, {resolution:?}: {median}"
+            );
         }
         let (_, tenths) = slowest(&mut node, 0, 24).unwrap();
         assert!(error(tenths as f64 / 10.0) < 0.005, "{seconds} s: {tenths}");

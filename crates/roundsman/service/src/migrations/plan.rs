@@ -2,7 +2,7 @@
 
 use base::Wall;
 use history::ledger::Span;
-use history::{Ring, Slice, TargetHistory};
+use history::{Resolution, Slice, TargetHistory};
 
 /// Consecutive periods from just before a range until now.
 ///
@@ -12,7 +12,7 @@ use history::{Ring, Slice, TargetHistory};
 #[derive(Clone, Debug)]
 pub struct Plan {
     pub(crate) range: Span,
-    pub(crate) periods: Vec<(Ring, u32)>,
+    pub(crate) periods: Vec<(Resolution, u32)>,
 }
 
 impl Plan {
@@ -41,13 +41,16 @@ impl Plan {
     #[must_use]
     pub fn slices(&self) -> Vec<Slice> {
         let runs = self.periods.chunk_by(|a, b| a.0 == b.0);
-        let slice = |run: &[(Ring, u32)]| (run[0].0, run[0].1, run[run.len() - 1].1 + 1);
+        let slice = |run: &[(Resolution, u32)]| (run[0].0, run[0].1, run[run.len() - 1].1 + 1);
         runs.map(slice).collect()
     }
 
     /// Whether the query that returned `history` may lack data of any period.
     pub(crate) fn is_doubtful(&self, history: &TargetHistory) -> bool {
-        let spare = self.periods.last().map(|&(ring, last)| (ring, last + 1));
+        let spare = self
+            .periods
+            .last()
+            .map(|&(resolution, last)| (resolution, last + 1));
         let cell = spare.and_then(|spare| history.get(&spare));
         cell.is_some_and(|cell| cell.is_partial)
     }
@@ -63,36 +66,44 @@ impl Plan {
     }
 }
 
-pub(super) fn span_of((ring, period): (Ring, u32)) -> Span {
+pub(super) fn span_of((resolution, period): (Resolution, u32)) -> Span {
     Span {
-        from: ring.start(period).0,
-        until: ring.start(period + 1).0,
+        from: resolution.start(period).0,
+        until: resolution.start(period + 1).0,
     }
 }
 
 /// The start of the oldest period that is kept.
 pub(super) fn kept_from(now: Wall) -> i64 {
-    oldest(Ring::Weeks, now)
+    oldest(Resolution::Weeks, now)
 }
 
-fn oldest(ring: Ring, now: Wall) -> i64 {
-    let period = ring.period_at(now).saturating_sub(ring.count() - 1);
-    ring.start(period).0
+fn oldest(resolution: Resolution, now: Wall) -> i64 {
+    let period = resolution
+        .period_at(now)
+        .saturating_sub(resolution.count() - 1);
+    resolution.start(period).0
 }
 
-/// The period at `at` in the finest ring that still has all parts of the next coarser period.
-fn finest(at: i64, now: Wall) -> (Ring, u32) {
-    let mut pairs = Ring::ALL.into_iter().zip(Ring::ALL.into_iter().skip(1));
-    let is_kept = |&(ring, coarser): &(Ring, Ring)| {
-        coarser.start(coarser.period_at(Wall(at))).0 >= oldest(ring, now)
+/// The period at `at` in the finest resolution that still has all parts of the next coarser period.
+fn finest(at: i64, now: Wall) -> (Resolution, u32) {
+    let mut pairs = Resolution::ALL
+        .into_iter()
+        .zip(Resolution::ALL.into_iter().skip(1));
+    let is_kept = |&(resolution, coarser): &(Resolution, Resolution)| {
+        coarser.start(coarser.period_at(Wall(at))).0 >= oldest(resolution, now)
     };
-    let ring = pairs.find(is_kept).map_or(Ring::Weeks, |(ring, _)| ring);
-    (ring, ring.period_at(Wall(at)))
+    let resolution = pairs
+        .find(is_kept)
+        .map_or(Resolution::Weeks, |(resolution, _)| resolution);
+    (resolution, resolution.period_at(Wall(at)))
 }
 
 /// The longest period that begins at `at`.
-fn coarsest(at: i64) -> (Ring, u32) {
-    let ring = Ring::ALL.into_iter().rfind(|it| at % it.period_ms() == 0);
-    let ring = ring.unwrap_or(Ring::Minutes);
-    (ring, ring.period_at(Wall(at)))
+fn coarsest(at: i64) -> (Resolution, u32) {
+    let resolution = Resolution::ALL
+        .into_iter()
+        .rfind(|it| at % it.period_ms() == 0);
+    let resolution = resolution.unwrap_or(Resolution::Minutes);
+    (resolution, resolution.period_at(Wall(at)))
 }

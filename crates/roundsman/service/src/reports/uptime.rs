@@ -11,7 +11,7 @@ use agent::storage::history::slice;
 use base::{Duration, Wall};
 use health::{Push, Row, State, View};
 use history::ledger::{Caveat, Course, Figures, Span};
-use history::{Ring, Slice, SlowestCheck, Sum, TargetHistory};
+use history::{Resolution, Slice, SlowestCheck, Sum, TargetHistory};
 
 use super::coverage::Coverage;
 use super::past::Past;
@@ -61,7 +61,7 @@ pub async fn read<'a>(
     let slices = Vec::from_iter(windows.iter().map(|over| slice(*over, now)));
     let from = slices
         .iter()
-        .map(|(ring, first, _)| ring.start(*first))
+        .map(|(resolution, first, _)| resolution.start(*first))
         .min();
     let range = Span {
         from: from.unwrap_or(now).0,
@@ -147,22 +147,22 @@ impl History {
     /// The figures of the last `over`.
     #[must_use]
     pub fn uptime(&self, over: Duration, now: Wall) -> Uptime {
-        let (ring, first, last) = slice(over, now);
-        let from = ring.start(first);
+        let (resolution, first, last) = slice(over, now);
+        let from = resolution.start(first);
         let mut tally = self.course.tally(Span {
             from: from.0,
             until: now.0,
         });
         let is_uncertain = self.may_lack_records || self.lost_outage >= Some(from);
         tally.caveats.mark(Caveat::SilentReplica, is_uncertain);
-        let cells = self.cells.range((ring, first)..=(ring, last));
+        let cells = self.cells.range((resolution, first)..=(resolution, last));
         Uptime {
             from,
             until: now,
-            ring,
+            resolution,
             periods: (first, last),
             coverage: Coverage::of(&tally),
-            slowest: self.slowest((ring, first, last)),
+            slowest: self.slowest((resolution, first, last)),
             figures: tally.without,
             times: Sum::of(cells.map(|(_, cell)| *cell)),
         }
@@ -170,22 +170,22 @@ impl History {
 
     /// The periods of a window, oldest first. The last one ends now.
     pub fn periods(&self, window: &Uptime) -> impl Iterator<Item = Period> + use<'_> {
-        let ring = window.ring;
+        let resolution = window.resolution;
         let now = window.until;
         (window.periods.0..=window.periods.1).map(move |number| {
             let span = Span {
-                from: ring.start(number).0,
-                until: ring.start(number + 1).min(now).0,
+                from: resolution.start(number).0,
+                until: resolution.start(number + 1).min(now).0,
             };
             let tally = self.course.tally(span);
             Period {
                 span,
                 figures: tally.without,
                 has_planned_outage: tally.with.down > tally.without.down,
-                times: Sum::of(self.cells.get(&(ring, number)).copied()),
+                times: Sum::of(self.cells.get(&(resolution, number)).copied()),
                 slowest: self
-                    .slowest((ring, number, number))
-                    .filter(|_| ring == Ring::Hours),
+                    .slowest((resolution, number, number))
+                    .filter(|_| resolution == Resolution::Hours),
             }
         })
     }
@@ -224,7 +224,7 @@ pub struct Uptime {
     /// Now.
     pub until: Wall,
     /// The kind of its periods.
-    pub ring: Ring,
+    pub resolution: Resolution,
     /// The first and the last of them.
     pub periods: (u32, u32),
     /// How much of the window is known.

@@ -111,17 +111,18 @@ impl Timeline {
         };
         let (plan, mut history) = (Plan::new(all, now), TargetHistory::new());
         assert!(plan.slices().len() <= 8, "peers refuse more slices");
-        for (ring, first, last) in plan.slices() {
-            let kept = first.max(ring.period_at(now) + 1 - ring.count());
+        for (resolution, first, last) in plan.slices() {
+            let kept = first.max(resolution.period_at(now) + 1 - resolution.count());
             for period in kept..=last {
-                let ticks = ring.start(period).0 / TICK..ring.start(period + 1).0 / TICK;
-                history.insert((ring, period), self.cell(ticks));
+                let ticks =
+                    resolution.start(period).0 / TICK..resolution.start(period + 1).0 / TICK;
+                history.insert((resolution, period), self.cell(ticks));
             }
         }
         if !self.gap.is_empty() && self.gap.end == self.now {
             // A replica that does not respond leaves the last period of each slice in doubt.
-            for (ring, _, last) in plan.slices() {
-                let cell = history.entry((ring, last)).or_default();
+            for (resolution, _, last) in plan.slices() {
+                let cell = history.entry((resolution, last)).or_default();
                 cell.is_partial = true;
                 cell.is_uncertain = true;
             }

@@ -10,7 +10,7 @@ use base::{Duration, Slot, Wall};
 use health::alerting::Warning;
 use health::{CheckResult, Outcome, Reason, State};
 use history::ledger::{Month, Phase, Record, Span, Summary};
-use history::{Ring, name_of};
+use history::{Resolution, name_of};
 use serde_json::{Value, json};
 
 use crate::browser::{browser, serve};
@@ -71,8 +71,8 @@ async fn the_chart_of_a_new_target_shows_its_first_check() {
 async fn the_chart_shades_outages_and_past_maintenance() {
     let (handle, router) = node(|_| {});
     record_history(&handle, 1);
-    let period = Ring::Hours.period_at(handle.clock().wall()) - 9;
-    let from = Ring::Hours.start(period).0;
+    let period = Resolution::Hours.period_at(handle.clock().wall()) - 9;
+    let from = Resolution::Hours.start(period).0;
     let span = Span {
         from,
         until: from + 600_000,
@@ -92,7 +92,7 @@ async fn the_chart_shades_outages_and_past_maintenance() {
             "Outage: 503 Service Unavailable"
         ]
     );
-    assert_eq!(shades[0]["from"], Ring::Hours.start(period).0);
+    assert_eq!(shades[0]["from"], Resolution::Hours.start(period).0);
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use axum::http::{Request, StatusCode};
 use base::{Duration, Slot, Wall};
 use health::State;
 use history::ledger::{self, Month, Profile, Span};
-use history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
+use history::{Cell, Message, Note, Record, Resolution, Seen, Step, Terms};
 use roundsman_web as web;
 use serde_json::Value;
 
@@ -71,9 +71,12 @@ pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
     for row in view.rows(None) {
         let mut rng = base::Rng::new(row.slot.0.into());
         let mut records = Vec::new();
-        for ring in [Ring::Hours, Ring::Days, Ring::Weeks] {
-            let (last, length) = (ring.period_at(now), ring.period_ms().unsigned_abs());
-            for period in last + 2 - ring.count()..last {
+        for resolution in [Resolution::Hours, Resolution::Days, Resolution::Weeks] {
+            let (last, length) = (
+                resolution.period_at(now),
+                resolution.period_ms().unsigned_abs(),
+            );
+            for period in last + 2 - resolution.count()..last {
                 let down = if rng.chance(6) {
                     rng.below(length / 20)
                 } else {
@@ -90,15 +93,17 @@ pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
                 };
                 records.push(Record {
                     name: base::hash64(row.name().as_bytes()),
-                    ring,
+                    resolution,
                     period,
                     cell,
                 });
             }
         }
-        let weeks = records.iter().filter(|it| it.ring == Ring::Weeks);
+        let weeks = records
+            .iter()
+            .filter(|it| it.resolution == Resolution::Weeks);
         let outages = Vec::from_iter(weeks.filter(|it| it.cell.down_ms > 0).map(|it| {
-            let from = Ring::Weeks.start(it.period).0;
+            let from = Resolution::Weeks.start(it.period).0;
             let until = from + i64::from(it.cell.down_ms);
             Span { from, until }
         }));

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Rng, Slot, Wall, hash64};
 use health::State;
 use history::{
-    Defect, History, HistoryTotals, Input, Layout, Note, Question, Ring, Seen, Slice,
+    Defect, History, HistoryTotals, Input, Layout, Note, Question, Resolution, Seen, Slice,
     TargetHistory, Terms,
 };
 use world::{Link, Node as _, World};
@@ -242,8 +242,8 @@ impl Cluster {
             self.result = step.observed.pop().or(self.result.take());
         }
         while at < self.now() {
-            let period = Ring::Minutes.period_at(at);
-            let until = Ring::Minutes.start(period + 1).min(self.now());
+            let period = Resolution::Minutes.period_at(at);
+            let until = Resolution::Minutes.start(period + 1).min(self.now());
             for target in (0..TARGETS).filter(|target| self.owners[*target].is_some()) {
                 let (up, down) = self.truth[target].entry(period).or_default();
                 match self.states[target] {

@@ -6,7 +6,7 @@ use std::sync::mpsc::sync_channel;
 
 use base::Wall;
 use health::{Row, View};
-use history::{Export, Replicas, Ring, STALLED, Slice, TargetHistory};
+use history::{Export, Replicas, Resolution, STALLED, Slice, TargetHistory};
 use tokio::runtime::Handle;
 
 use super::inbox::Command;
@@ -51,7 +51,7 @@ impl HistoryHandle {
     }
 
     fn fetch(&self, me: &Arc<str>, rows: (&View, &[&Row]), now: Wall) -> Vec<TargetHistory> {
-        let slices = Ring::ALL.map(|ring| whole(ring, now));
+        let slices = Resolution::ALL.map(|resolution| whole(resolution, now));
         let read = || Handle::current().block_on(self.recall(me, rows, slices.to_vec()));
         let mut attempts = std::iter::repeat_with(read).take(ATTEMPTS - 1);
         let result = attempts
@@ -64,8 +64,12 @@ impl HistoryHandle {
     }
 }
 
-/// All periods of a ring that are kept.
-fn whole(ring: Ring, now: Wall) -> Slice {
-    let last = ring.period_at(now);
-    (ring, last.saturating_sub(ring.count() - 1), last)
+/// All periods of a resolution that are kept.
+fn whole(resolution: Resolution, now: Wall) -> Slice {
+    let last = resolution.period_at(now);
+    (
+        resolution,
+        last.saturating_sub(resolution.count() - 1),
+        last,
+    )
 }

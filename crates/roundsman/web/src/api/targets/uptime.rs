@@ -154,7 +154,7 @@ fn periods(history: &History, over: Duration, now: Wall) -> Vec<UptimePeriod> {
         .filter(|it| it.figures.observed > 0);
     let described = known.map(|it| UptimePeriod {
         from: time(Wall(it.span.from)),
-        until: time(Wall(it.span.from + window.ring.period_ms())),
+        until: time(Wall(it.span.from + window.resolution.period_ms())),
         uptime_percent: it.figures.percent(),
         up_ms: it.figures.up_ms(),
         down_ms: it.figures.down_ms(),

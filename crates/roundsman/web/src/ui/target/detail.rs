@@ -74,7 +74,7 @@ pub(in crate::ui) async fn show(
         Err(why) => return bad_request(&viewer, "Invalid zone", &why),
     };
 
-    // The longest window of each ring holds the others.
+    // The longest window of each resolution holds the others.
     let windows = [0, 2, 4, 5].map(|at| Uptime::WINDOWS[at].1);
     let rows = [row];
     let probed = Vec::from_iter(view.zone_rows(row).map(|it| it.1));

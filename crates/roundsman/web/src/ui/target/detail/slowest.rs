@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use base::{Duration, Wall};
 use health::Phase;
-use history::Ring;
+use history::Resolution;
 use maud::{Html, html};
 use net::text::rfc3339;
 use service::reports::uptime::Uptime;
@@ -60,7 +60,7 @@ pub(super) fn show(sources: &[Source<'_>], window: &Uptime) -> Html {
         div #slowest {
             p { "Slowest check: " (describe(&slowest, window)) }
             @if !open.is_empty() {
-                h3 { "Other slow " (plural(window.ring)) }
+                h3 { "Other slow " (plural(window.resolution)) }
                 (list(open, window))
             }
             @if !folded.is_empty() {
@@ -108,13 +108,13 @@ fn describe(entry: &Entry<'_>, window: &Uptime) -> Html {
         b { (rounded(sample.slowest)) }
         @match sample.check {
             Some(check) => { " at " (time_of_day(check.at, now)) }
-            None => { " in the " (singular(window.ring)) " from " (time_of_day(Wall(sample.span.from), now)) }
+            None => { " in the " (singular(window.resolution)) " from " (time_of_day(Wall(sample.span.from), now)) }
         }
         @if !entry.zone.is_empty() { " in zone " (entry.zone) }
         @if let Some(cause) = cause(sample) { ", " (cause) }
         "."
         @if entry.is_slow(sample.median) {
-            " " span.quiet { "Half of the checks in that " (singular(window.ring)) " took at least " (rounded(sample.median)) "." }
+            " " span.quiet { "Half of the checks in that " (singular(window.resolution)) " took at least " (rounded(sample.median)) "." }
         }
     }
 }
@@ -172,20 +172,20 @@ fn time_of_day(at: Wall, now: Wall) -> Html {
     }
 }
 
-const fn singular(ring: Ring) -> &'static str {
-    match ring {
-        Ring::Minutes => "five-minute period",
-        Ring::Hours => "hour",
-        Ring::Days => "day",
-        Ring::Weeks => "week",
+const fn singular(resolution: Resolution) -> &'static str {
+    match resolution {
+        Resolution::Minutes => "five-minute period",
+        Resolution::Hours => "hour",
+        Resolution::Days => "day",
+        Resolution::Weeks => "week",
     }
 }
 
-const fn plural(ring: Ring) -> &'static str {
-    match ring {
-        Ring::Minutes => "periods",
-        Ring::Hours => "hours",
-        Ring::Days => "days",
-        Ring::Weeks => "weeks",
+const fn plural(resolution: Resolution) -> &'static str {
+    match resolution {
+        Resolution::Minutes => "periods",
+        Resolution::Hours => "hours",
+        Resolution::Days => "days",
+        Resolution::Weeks => "weeks",
     }
 }

@@ -97,7 +97,7 @@ impl Builder {
     fn add_checks(&mut self, series: &Series) {
         // The series drops a short remainder of the period before its first check.
         if let Some(first) = series.checks.first()
-            && first.span.from - self.until <= series.ring.period_ms()
+            && first.span.from - self.until <= series.resolution.period_ms()
             && series.periods.last().map(|last| last.span.until) == Some(self.until)
         {
             self.until = first.span.from;

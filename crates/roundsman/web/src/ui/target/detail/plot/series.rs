@@ -6,7 +6,7 @@
 use base::Wall;
 use health::CheckRecord;
 use health::text::whole_millis;
-use history::Ring;
+use history::Resolution;
 use history::ledger::Span;
 use service::reports::uptime::{Period, Uptime};
 
@@ -17,7 +17,7 @@ pub(super) struct Series {
     pub(super) periods: Vec<Period>,
     pub(super) checks: Vec<Check>,
     pub(super) known: KnownChecks,
-    pub(super) ring: Ring,
+    pub(super) resolution: Resolution,
     pub(super) now: Wall,
 }
 
@@ -29,7 +29,7 @@ pub(super) struct Check {
 
 impl Series {
     pub(super) fn of(source: &Source<'_>, window: &Uptime) -> Self {
-        let checks = if window.ring == Ring::Minutes {
+        let checks = if window.resolution == Resolution::Minutes {
             checks(source, window)
         } else {
             Vec::new()
@@ -41,7 +41,7 @@ impl Series {
             let interval = whole_millis(source.details.row.definition.interval).cast_signed();
             periods.retain_mut(|period| {
                 period.span.until = period.span.until.min(first.span.from);
-                period.span.length() > interval.min(Ring::Minutes.period_ms() - 1)
+                period.span.length() > interval.min(Resolution::Minutes.period_ms() - 1)
             });
         }
 
@@ -49,7 +49,7 @@ impl Series {
             periods,
             checks,
             known: source.known_checks(),
-            ring: window.ring,
+            resolution: window.resolution,
             now: window.until,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api::Incident;
 use health::CheckResult;
 use health::alerting::Silence;
-use history::{Ring, ledger};
+use history::{Resolution, ledger};
 use net::text::parse_rfc3339;
 use serde::Serialize;
 use service::format::format_percent;
@@ -44,7 +44,8 @@ impl Span {
 /// The uptime strip. Later spans cover earlier ones.
 pub(super) fn strip(series: &Series, outages: &[Span]) -> Vec<Span> {
     // Within an hour, the strip can show each outage at its exact time.
-    let is_exact = |outage: &&Span| outage.class == "failing" && series.ring == Ring::Minutes;
+    let is_exact =
+        |outage: &&Span| outage.class == "failing" && series.resolution == Resolution::Minutes;
     let exact = Vec::from_iter(outages.iter().filter(is_exact));
     let first_check = series.checks.first().map(|check| check.span.from);
 

@@ -4,7 +4,7 @@ use base::{Duration, Wall};
 
 /// A resolution of the history. Its periods are aligned to the Unix epoch, so that all nodes agree on them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Ring {
+pub enum Resolution {
     /// Five-minute periods, kept for two hours.
     Minutes,
     /// Hours, kept for a week.
@@ -15,8 +15,8 @@ pub enum Ring {
     Weeks,
 }
 
-impl Ring {
-    /// All rings, finest first.
+impl Resolution {
+    /// All resolutions, finest first.
     pub const ALL: [Self; 4] = [Self::Minutes, Self::Hours, Self::Days, Self::Weeks];
 
     /// How long one period is, in milliseconds.
@@ -51,7 +51,7 @@ impl Ring {
         }
     }
 
-    /// The next finer ring.
+    /// The next finer resolution.
     pub(crate) const fn finer(self) -> Option<Self> {
         match self {
             Self::Minutes => None,
@@ -61,7 +61,7 @@ impl Ring {
         }
     }
 
-    /// The periods of the next finer ring that make up this period.
+    /// The periods of the next finer resolution that make up this period.
     pub(crate) const fn parts(self, period: u32) -> std::ops::Range<u32> {
         let count = match self {
             Self::Minutes => return 0..0,
@@ -89,19 +89,21 @@ impl Ring {
         Wall(i64::from(period) * self.period_ms())
     }
 
-    /// Returns the finest ring that covers the time from `now - over` to `now`, and the first period to read.
+    /// Returns the finest resolution that covers the time from `now - over` to `now`, and the first period to read.
     #[must_use]
     pub fn for_the_last(over: Duration, now: Wall) -> (Self, u32) {
         let millis = i64::try_from(over.as_millis()).unwrap_or(i64::MAX);
-        let ring = match over.as_secs() {
+        let resolution = match over.as_secs() {
             ..=3_600 => Self::Minutes,
             3_601..=604_800 => Self::Hours,
             604_801..=7_948_800 => Self::Days,
             7_948_801.. => Self::Weeks,
         };
-        let from = ring.period_at(Wall(now.0.saturating_sub(millis)));
-        let oldest = ring.period_at(now).saturating_sub(ring.count() - 1);
-        (ring, from.max(oldest))
+        let from = resolution.period_at(Wall(now.0.saturating_sub(millis)));
+        let oldest = resolution
+            .period_at(now)
+            .saturating_sub(resolution.count() - 1);
+        (resolution, from.max(oldest))
     }
 }
 
@@ -113,31 +115,34 @@ mod tests {
     fn every_supported_query_range_gets_a_resolution_that_covers_it() {
         let now = Wall(1_760_000_123_456);
         let day = 86_400;
-        for (secs, ring) in [
-            (3_600, Ring::Minutes),
-            (day, Ring::Hours),
-            (7 * day, Ring::Hours),
-            (30 * day, Ring::Days),
-            (90 * day, Ring::Days),
-            (365 * day, Ring::Weeks),
+        for (secs, resolution) in [
+            (3_600, Resolution::Minutes),
+            (day, Resolution::Hours),
+            (7 * day, Resolution::Hours),
+            (30 * day, Resolution::Days),
+            (90 * day, Resolution::Days),
+            (365 * day, Resolution::Weeks),
         ] {
-            let (found, from) = Ring::for_the_last(Duration::from_secs(secs), now);
-            assert_eq!(found, ring, "{secs} s");
-            let span = (now.0 - ring.start(from).0) / 1_000;
-            let most = i64::try_from(secs).unwrap() + ring.period_ms() / 1_000;
+            let (found, from) = Resolution::for_the_last(Duration::from_secs(secs), now);
+            assert_eq!(found, resolution, "{secs} s");
+            let span = (now.0 - resolution.start(from).0) / 1_000;
+            let most = i64::try_from(secs).unwrap() + resolution.period_ms() / 1_000;
             // A year may span 54 weeks, but only 53 are kept. The result may thus be up to a week too short.
-            let least = i64::try_from(secs).unwrap() - 7 * 86_400 * i64::from(ring == Ring::Weeks);
+            let least = i64::try_from(secs).unwrap()
+                - 7 * 86_400 * i64::from(resolution == Resolution::Weeks);
             assert!((least..=most).contains(&span), "{secs} s: {span}");
         }
     }
 
     #[test]
-    fn each_period_is_exactly_covered_by_periods_of_the_next_finer_ring() {
-        for ring in Ring::ALL {
-            let Some(finer) = ring.finer() else { continue };
-            let parts = ring.parts(77);
-            assert_eq!(finer.start(parts.start), ring.start(77));
-            assert_eq!(finer.start(parts.end), ring.start(78));
+    fn each_period_is_exactly_covered_by_periods_of_the_next_finer_resolution() {
+        for resolution in Resolution::ALL {
+            let Some(finer) = resolution.finer() else {
+                continue;
+            };
+            let parts = resolution.parts(77);
+            assert_eq!(finer.start(parts.start), resolution.start(77));
+            assert_eq!(finer.start(parts.end), resolution.start(78));
             assert!(u32::try_from(parts.len()).unwrap() * 2 <= finer.count() + 1);
         }
     }
