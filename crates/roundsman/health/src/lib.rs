@@ -42,8 +42,8 @@ pub mod alerting {
     pub use model::alerting::*;
 
     pub use crate::alerts::{
-        AlertId, AlertKind, AlertQuery, AlertStatus, AwaitedRun, Failure, OpenAlert, OpenAlerts,
-        Scope, Standing,
+        AlertId, AlertKind, AlertQuery, AlertStatus, AwaitedRun, Decision, Failure, Mute, Occasion,
+        OpenAlert, OpenAlerts, Route, Scope, Standing, Wait,
     };
     pub use crate::incidents::FaultDelivery;
 }

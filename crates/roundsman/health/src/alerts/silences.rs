@@ -1,450 +1,209 @@
-//! Matches many incidents against many silences without stalling the node.
+//! Keeps the silences, acknowledgements and maintenance windows, and decides when they end.
 //!
-//! A [`Silence`] suppresses the alerts whose labels satisfy all of its *matchers*, such as
-//! `env="staging"`. Maintenance windows and acknowledgements are silences too. An incident belongs
-//! to a [`Subject`], which is a target or node. Trying thousands of silences on thousands of
-//! incidents would delay the checks, so three things limit the work:
+//! This node's wall clock may be wrong. If it is behind, a silence would last too long and hide an
+//! outage. If it is ahead, the node would delete a silence that is still needed, which cannot be
+//! undone. This file therefore also uses two times that the true time has certainly reached:
 //!
-//! - An *index* lists each silence under a substring that a label's value must contain for the
-//!   silence to match.
-//! - A *cache* keeps the results. Each silence is held in a [`Rule`] with a *number*, and a new or
-//!   changed one gets a higher number than all before. If an incident has matched none up to number
-//!   40, only the rules from 41 on need to be tried later.
-//! - Each *turn*, which is one run of the alerts state machine, has a fixed [`BUDGET`]. The
-//!   remaining queries form the *backlog*, which later turns work off.
-//!
-//! Start reading at [`Silences::suppression`].
+//! - The time at which a silence was written, plus how long this process has known it according to
+//!   the monotonic clock. A silence has *elapsed* once this time reaches its end.
+//! - The time at which many other silences were written.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod index;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::Wall;
+use base::{Duration, Time, Wall};
+use model::alerting::{Kind, Patterns, Quiet, Silence, Subject, after, is_node};
+use model::between;
 
-use super::{Kind, Labels, Patterns, Quiet, Quieting, Silence, Subject, after, is_node};
+use super::subjects::Subjects;
+use crate::defect::Defect;
+#[cfg(test)]
+pub(super) use index::BUDGET;
+use index::Index;
+pub(super) use index::{Query, Suppression};
 
-/// The most index lookups and matcher evaluations in one turn.
-pub(super) const BUDGET: usize = 50_000;
+/// How long an ended silence stays in the store.
+const KEPT: Duration = Duration::from_hours(5 * 24);
+/// A node that restarts often cannot measure [`KEPT`] on its monotonic clock. It accepts a silence
+/// as old enough to delete once this many other silences were written more than [`KEPT`] after that
+/// silence ended.
+const LATER_SILENCES: usize = 100;
 
-/// If at most this many silences need matching, they are tried one by one, which is cheaper than
-/// the index.
-const FEW: u64 = 16;
-
-/// Lower than the number of any rule.
-const BEFORE_ALL_RULES: u64 = 0;
-
-/// Whether an incident is silenced.
+/// An acknowledgement that applies to an open alert.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Suppression {
-    Clear,
-    /// The incident is suppressed by the silence with this title.
-    Silenced(Arc<str>),
-    /// The answer is not known yet, because this turn has used up its `BUDGET` for matching
-    /// silences.
-    Unknown,
-}
-
-/// An acknowledgement that `acknowledgements.rs` has found to apply.
-#[derive(Debug)]
 pub(super) struct Acknowledged {
-    pub(super) title: Arc<str>,
-    /// Set if the operator has not acknowledged this alert itself, but that of the dependency or
-    /// zone with this id.
+    pub(super) silence: Arc<Silence>,
+    /// The id of the dependency or zone from which it is inherited.
     pub(super) cause: Option<Arc<str>>,
 }
 
-/// A question about one incident of a subject: whether a silence suppresses it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Query {
-    /// Whether an incident of this kind is suppressed now.
-    Now(Kind),
-    /// Whether an outage that began at this time was *planned*: covered by a silence or a
-    /// maintenance window.
-    PastOutage(Wall),
-}
-
-impl Query {
-    /// Asks whether an incident of this kind is suppressed now.
-    pub(super) const fn now(kind: Kind) -> Self {
-        Self::Now(kind)
-    }
-
-    /// Asks whether an outage that began `at` this time was in a silence or a maintenance window.
-    /// Such an outage does not count towards flapping.
-    pub(super) const fn past_outage(at: Wall) -> Self {
-        Self::PastOutage(at)
-    }
-
-    const fn kind(self) -> Kind {
-        match self {
-            Self::Now(kind) => kind,
-            Self::PastOutage(_) => Kind::Outage,
-        }
-    }
-}
-
-/// A silence or maintenance window that is active or has recently ended.
-#[derive(Debug, PartialEq, Eq)]
-struct Rule {
-    silence: Arc<Silence>,
-    /// Whether the silence was in effect when the rules were last refreshed.
-    is_active: bool,
-}
-
-impl Rule {
-    /// Whether this rule suppresses the incident of `subject` that `query` asks about.
-    fn suppresses(&self, subject: &Subject, query: Query, patterns: Patterns) -> bool {
-        let silence = &self.silence;
-        match query {
-            Query::Now(kind) => self.is_active && self.matches(subject, kind, patterns),
-            Query::PastOutage(began) => {
-                // An acknowledgement does not make an outage planned.
-                let is_acknowledgement = matches!(silence.kind, Quieting::Acknowledgement(_));
-                !is_acknowledgement && silence.suppresses(subject, Kind::Outage, began, patterns)
-            }
-        }
-    }
-
-    /// Whether the silence applies to this incident, even if the silence has ended by now.
-    fn matches(&self, subject: &Subject, kind: Kind, patterns: Patterns) -> bool {
-        let time_within_silence = self.silence.from;
-        self.silence
-            .suppresses(subject, kind, time_within_silence, patterns)
-    }
-}
-
-/// Maps a substring of a label's value to the ascending numbers of the rules that require it.
-type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
-
-/// A place in the index: a substring that a silence requires in the value of a label.
-struct IndexKey<'a> {
-    /// The label's name, and the length of `text`, which tells a search what substrings to look up.
-    label_and_length: (Box<str>, usize),
-    text: &'a [u8],
-}
-
-/// The answer to an earlier [`Query`].
-#[derive(Clone, Copy, Debug)]
-enum Cached {
-    /// No rule up to and including this number suppresses the incident.
-    ClearUpTo(u64),
-    /// The rule with this number suppresses the incident.
-    SilencedBy(u64),
-}
-
-/// An index of the silences, and a cache of which subjects they suppress.
 #[derive(Debug, Default)]
 pub(super) struct Silences {
-    pub(super) patterns: Patterns,
-    /// The acknowledgements that cannot be matched like a silence, by subject and kind of incident.
-    /// These are all but those of a target's own outage. `acknowledgements.rs` fills this in.
-    pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
-    /// Active and recently ended silences, by number.
-    rules: BTreeMap<u64, Rule>,
-    /// The highest number that a rule has had. Numbers start at 1.
-    last_number: u64,
-    /// The silences that require a substring in a label, by (label name, length of the substring).
-    indexed: BTreeMap<(Box<str>, usize), ByText>,
-    /// The numbers of the rules that require no substring, and so must always be tried.
-    unindexed: Vec<u64>,
-    /// The answers to earlier queries, by the id of the subject.
-    cache: BTreeMap<Arc<str>, Vec<(Query, Cached)>>,
-    /// The queries that did not fit into a turn's budget.
-    backlog: Vec<(Arc<str>, Query)>,
-    /// How much of this turn's [`BUDGET`] is used.
-    spent: usize,
+    quiet: Arc<Quiet>,
+    /// When this process received each silence.
+    received: BTreeMap<Arc<str>, Time>,
+    index: Index,
+    /// The acknowledgements that the index cannot match, by subject and kind of incident. These are
+    /// all but those of a target's own outage.
+    acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
+    version: u64,
 }
 
 impl Silences {
     pub(super) fn new(patterns: Patterns) -> Self {
-        Self {
+        let quiet = Quiet {
             patterns,
+            ..Quiet::default()
+        };
+        Self {
+            quiet: Arc::new(quiet),
+            index: Index::new(patterns),
             ..Self::default()
         }
     }
 
-    /// Resets the work budget. Call this once per turn.
-    pub(super) const fn renew_budget(&mut self) {
-        self.spent = 0;
+    /// This gets a new `Arc` at each change, once it has been shared.
+    pub(super) const fn quiet(&self) -> &Arc<Quiet> {
+        &self.quiet
     }
 
-    /// Updates the rules that incidents are matched against: one for each silence or maintenance
-    /// window that is active or has recently ended. `has_elapsed` returns whether a silence has
-    /// ended on the monotonic clock.
-    pub(super) fn refresh(
-        &mut self,
-        quiet: &Quiet,
-        wall: Wall,
-        has_elapsed: impl Fn(&Silence) -> bool,
-    ) {
-        // The next search for due alerts repeats the unanswered queries.
-        self.backlog.clear();
+    pub(super) fn patterns(&self) -> Patterns {
+        self.quiet.patterns
+    }
 
-        let before = std::mem::take(&mut self.rules);
-        // The occurrences of a maintenance window share an id, so the key includes the start.
-        let old_numbers: BTreeMap<_, _> = before
+    /// Grows whenever an unchanged subject may get another answer.
+    pub(super) const fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(super) fn set_windows(&mut self, windows: &[Silence]) {
+        Arc::make_mut(&mut self.quiet).windows = windows.iter().cloned().map(Arc::new).collect();
+    }
+
+    /// Applies the stored versions of a silence, of which the latest wins. There are none after a deletion.
+    pub(super) fn apply_stored(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
+        let latest = entries
             .iter()
-            .map(|(number, rule)| ((&rule.silence.id, rule.silence.from), *number))
-            .collect();
+            .filter_map(|bytes| Silence::decode(Arc::clone(&id), bytes).ok())
+            .max_by_key(|silence| (silence.updated, silence.until));
 
-        for silence in quiet.silences.values().chain(&quiet.windows) {
-            // An ended silence is kept for a while, for queries about past outages.
-            let is_long_over = after(silence.until, Silence::AFFECTS_FLAPPING) < wall;
-            if wall < silence.from || is_long_over {
-                continue;
-            }
-            let is_active = silence.is_active(wall) && !has_elapsed(silence);
-            let rule = Rule {
-                silence: Arc::clone(silence),
-                is_active,
-            };
-
-            // An unchanged rule keeps its number, so that the cached results remain valid.
-            let number = match old_numbers.get(&(&silence.id, silence.from)) {
-                Some(number) if before[number] == rule => *number,
-                _ => {
-                    self.last_number += 1;
-                    self.last_number
-                }
-            };
-            self.rules.insert(number, rule);
-        }
-
-        if !self.rules.keys().eq(before.keys()) {
-            self.reindex();
+        let silences = &mut Arc::make_mut(&mut self.quiet).silences;
+        if let Some(silence) = latest {
+            self.received.insert(Arc::clone(&id), now);
+            silences.insert(id, Arc::new(silence));
+        } else {
+            self.received.remove(&id);
+            silences.remove(&id);
         }
     }
 
-    /// Rebuilds the index. Each rule is listed under one substring that it requires in a label. A
-    /// rule that requires none goes to `unindexed`, and is tried for every incident.
-    fn reindex(&mut self) {
-        self.indexed.clear();
-        self.unindexed.clear();
-
-        for (number, rule) in &self.rules {
-            match self.least_used_key(&rule.silence) {
-                Some(IndexKey {
-                    label_and_length,
-                    text,
-                }) => {
-                    let by_text = self.indexed.entry(label_and_length).or_default();
-                    by_text.entry(text.into()).or_default().push(*number);
-                }
-                None => self.unindexed.push(*number),
-            }
-        }
+    pub(super) fn set_acknowledged(&mut self, all: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>) {
+        self.version += u64::from(self.acknowledged != all);
+        self.acknowledged = all;
     }
 
-    /// Chooses where the index lists `silence`; `None` if no matcher requires a substring.
-    ///
-    /// All matchers must hold, so any required substring would do. The one with the fewest rules is
-    /// best, because a common matcher such as `env="production"` would not narrow a search.
-    fn least_used_key<'a>(&self, silence: &'a Silence) -> Option<IndexKey<'a>> {
-        let keys = silence.of.iter().map(|matcher| {
-            let text = matcher.required_text().as_bytes();
-            IndexKey {
-                label_and_length: (matcher.name.clone(), text.len()),
-                text,
-            }
-        });
-        keys.filter(|key| !key.text.is_empty())
-            .min_by_key(|key| self.rule_count_under(key))
-    }
-
-    /// How many rules the index lists under `key`.
-    fn rule_count_under(&self, key: &IndexKey<'_>) -> usize {
-        self.indexed
-            .get(&key.label_and_length)
-            .and_then(|by_text| by_text.get(key.text))
-            .map_or(0, Vec::len)
-    }
-
-    /// Drops the cached results of a subject that has changed or is gone.
-    pub(super) fn forget(&mut self, id: &str) {
-        self.cache.remove(id);
-    }
-
-    pub(super) fn has_backlog(&self) -> bool {
-        !self.backlog.is_empty()
-    }
-
-    /// Answers the queries in the backlog, until this turn's [`BUDGET`] is spent. The answers only
-    /// go into the cache, where the next search for due alerts finds them.
-    pub(super) fn match_backlog(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
-        while self.spent < BUDGET
-            && let Some((id, query)) = self.backlog.pop()
-        {
-            if let Some(subject) = subjects.get(&id) {
-                self.suppression(&id, subject, query);
-            }
-            self.spent += 1;
-        }
-    }
-
-    /// Whether a silence suppresses an incident of the subject `id`. Caches the answer. If the
-    /// cache has none and this turn's budget is spent, adds the query to the backlog for
-    /// [`Self::match_backlog`], and returns [`Suppression::Unknown`].
-    pub(super) fn suppression(
-        &mut self,
-        id: &Arc<str>,
-        subject: &Subject,
-        query: Query,
-    ) -> Suppression {
-        if self.rules.is_empty() {
-            return Suppression::Clear;
-        }
-
-        let silenced = |rule: &Rule| Suppression::Silenced(Arc::clone(rule.silence.title()));
-
-        // Rules are numbered in the order in which they were added. Use the cached answer, or else
-        // find the number of the last rule that needs no new check.
-        let checked_up_to = match self.cached(id, query) {
-            Some(Cached::ClearUpTo(last)) if last == self.last_number => return Suppression::Clear,
-            Some(Cached::ClearUpTo(last)) => last,
-            Some(Cached::SilencedBy(number)) => match self.rules.get(&number) {
-                Some(rule) => return silenced(rule),
-                // That silence has changed or is gone, so all others must be tried.
-                None => BEFORE_ALL_RULES,
-            },
-            None => BEFORE_ALL_RULES,
+    /// Updates which silences are active. Returns when the next one elapses.
+    pub(super) fn refresh(&mut self, now: Time, wall: Wall) -> Option<Wall> {
+        // This is `None` for a maintenance window, which ends only by the wall clock.
+        let millis_left = |silence: &Silence| {
+            let known_for = now.since(*self.received.get(&silence.id)?);
+            let proven = after(silence.updated, known_for);
+            Some(silence.until.0.saturating_sub(proven.0))
         };
-        if self.spent >= BUDGET {
-            self.backlog.push((Arc::clone(id), query));
-            return Suppression::Unknown;
+        let has_elapsed = |it: &Silence| millis_left(it).is_some_and(|millis| millis <= 0);
+        self.version += u64::from(self.index.refresh(&self.quiet, wall, has_elapsed));
+
+        let active = self.quiet.silences.values().filter(|it| it.is_active(wall));
+        let millis = active.filter_map(|silence| millis_left(silence));
+        let millis = millis.filter(|millis| *millis > 0).min()?;
+        Some(Wall(wall.0.saturating_add(millis)))
+    }
+
+    /// When a silence ends on the monotonic clock, unless the wall clock has ended it before.
+    pub(super) fn elapses_at(&self, silence: &Silence) -> Option<Time> {
+        let span = crate::timing::micros(between(silence.updated, silence.until));
+        let received = self.received.get(&silence.id)?;
+        Some(Time(received.0.saturating_add(span)))
+    }
+
+    /// The ids of the silences that have certainly ended more than [`KEPT`] ago.
+    pub(super) fn old(&self, now: Time, wall: Wall, defect: Option<Defect>) -> Vec<Arc<str>> {
+        let all = self.quiet.silences.values();
+        let mut old = Vec::from_iter(all.clone().filter(|it| after(it.until, KEPT) < wall));
+        if !old.is_empty() && !Defect::WallClockDeletesSilences.is_in(defect) {
+            let mut written = Vec::from_iter(all.map(|silence| silence.updated));
+            written.sort_unstable();
+            let proven_by_others = written.iter().nth_back(LATER_SILENCES - 1).copied();
+
+            old.retain(|silence| {
+                // A silence that was written after its end counts from the end, which is more cautious.
+                let known_for = now.since(self.received[&silence.id]);
+                let proven_by_age = after(silence.updated.min(silence.until), known_for);
+                Some(after(silence.until, KEPT)) < proven_by_others.max(Some(proven_by_age))
+            });
         }
-
-        match self.find_suppressing_rule(subject, query, checked_up_to) {
-            Some(number) => {
-                self.remember(id, query, Cached::SilencedBy(number));
-                silenced(&self.rules[&number])
-            }
-            None => {
-                self.remember(id, query, Cached::ClearUpTo(self.last_number));
-                Suppression::Clear
-            }
-        }
+        Vec::from_iter(old.iter().map(|silence| Arc::clone(&silence.id)))
     }
 
-    fn cached(&self, id: &str, query: Query) -> Option<Cached> {
-        let results = self.cache.get(id)?;
-        let (_, result) = results.iter().find(|(asked, _)| *asked == query)?;
-        Some(*result)
+    /// Whether a silence suppresses an incident of the subject `id`, within this turn's budget.
+    pub(super) fn ask(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Suppression {
+        self.index.suppression(id, subject, query)
     }
 
-    fn remember(&mut self, id: &Arc<str>, query: Query, result: Cached) {
-        let results = self.cache.entry(Arc::clone(id)).or_default();
-        results.retain(|(asked, _)| *asked != query);
-        results.reserve_exact(1);
-        results.push((query, result));
+    /// Like [`Self::ask`], for a reader. It always has an answer, and changes nothing.
+    pub(super) fn search(&self, subject: &Subject, query: Query) -> Suppression {
+        self.index.search(subject, query)
     }
 
-    /// Returns the title of an acknowledgement that suppresses the `kind` incident of the subject
-    /// `id` at a sink. Acknowledgements of a target's own outage are left to [`Self::suppression`].
+    /// An acknowledgement that suppresses the `kind` incident of the subject `id` at a sink. Those of a
+    /// target's own outage are left to [`Self::ask`].
     ///
     /// Acknowledging a database also suppresses the alert about the shop that depends on it, but
     /// only at a sink that `receives` the database's alert. Any other sink may belong to a team
     /// that has not heard of the outage.
-    pub(super) fn acknowledgement_title(
+    pub(super) fn acknowledgement(
         &self,
         id: &Arc<str>,
         subject: &Subject,
         kind: Kind,
         receives: impl Fn(&str) -> bool,
-    ) -> Option<&Arc<str>> {
-        let applies_at_sink =
-            |acknowledged: &&Acknowledged| acknowledged.cause.as_deref().is_none_or(&receives);
-        let acknowledged = self
-            .acknowledgements_of(id, kind)
-            .iter()
-            .find(applies_at_sink)
-            .or_else(|| self.acknowledgement_of_lost_zone(subject, kind, &receives))?;
-        Some(&acknowledged.title)
-    }
-
-    /// The acknowledgement of a lost zone that `subject` depends on, at a sink that `receives` the
-    /// zone's alert. Acknowledging a zone also covers later alerts about the zone's targets.
-    fn acknowledgement_of_lost_zone(
-        &self,
-        subject: &Subject,
-        kind: Kind,
-        receives: impl Fn(&str) -> bool,
-    ) -> Option<&Acknowledged> {
-        // Zones have the same form of id as nodes.
-        let lost_zones = subject.depends_on.iter().filter(|id| is_node(id));
-        lost_zones
-            .filter(|zone| receives(zone))
-            .find_map(|zone| self.acknowledgements_of(zone, kind).first())
-    }
-
-    /// The acknowledgements of the `kind` incident of the subject `id`.
-    fn acknowledgements_of(&self, id: &Arc<str>, kind: Kind) -> &[Acknowledged] {
-        self.acknowledged
-            .get(&(Arc::clone(id), kind))
-            .map_or(&[], Vec::as_slice)
-    }
-
-    /// Finds a silence that suppresses the incident of `subject`, and returns the number of its
-    /// rule. Tries only the rules with numbers above `checked_up_to`, and counts the work against
-    /// this turn's [`BUDGET`].
-    fn find_suppressing_rule(
-        &mut self,
-        subject: &Subject,
-        query: Query,
-        checked_up_to: u64,
-    ) -> Option<u64> {
-        let try_rule = |number: &u64, spent: &mut usize| {
-            let rule = &self.rules[number];
-            *spent += rule.silence.of.len().max(1);
-            rule.suppresses(subject, query, self.patterns)
+    ) -> Option<&Arc<Silence>> {
+        let of = |id: &Arc<str>| {
+            let found = self.acknowledged.get(&(Arc::clone(id), kind));
+            found.into_iter().flatten()
         };
+        let own = of(id).filter(|it| it.cause.as_deref().is_none_or(&receives));
 
-        // Trying a few rules one by one is cheaper than the index.
-        if self.last_number - checked_up_to <= FEW {
-            let unchecked = self.rules.range(checked_up_to + 1..);
-            return unchecked
-                .map(|(number, _)| *number)
-                .find(|number| try_rule(number, &mut self.spent));
-        }
-
-        // Collect the rules that could match the labels, as lists of ascending numbers.
-        let labels = Labels::of(subject, query.kind());
-        let mut lists = BTreeSet::from([&self.unindexed]);
-        self.spent += add_lists_from_index(&mut lists, &self.indexed, &labels);
-
-        lists
-            .into_iter()
-            .flat_map(|list| numbers_above(list, checked_up_to))
-            .copied()
-            .find(|number| try_rule(number, &mut self.spent))
+        // Acknowledging a zone also covers later alerts about its targets. Zones have the same form
+        // of id as nodes.
+        let zones = subject.depends_on.iter();
+        let of_zones = zones.filter(|id| is_node(id) && receives(id)).flat_map(of);
+        own.chain(of_zones).next().map(|it| &it.silence)
     }
-}
 
-/// The part of the ascending `numbers` that is above `limit`.
-fn numbers_above(numbers: &[u64], limit: u64) -> &[u64] {
-    &numbers[numbers.partition_point(|number| *number <= limit)..]
-}
-
-/// Finds the silences that could match `labels`, and adds their rule numbers to `candidates`.
-/// Returns the number of steps taken, which count against [`BUDGET`].
-///
-/// For example, a silence for `env=prod` is indexed under `("env", 4)` and the text `prod`. It is
-/// found by looking up every 4 consecutive bytes of the subject's `env`.
-fn add_lists_from_index<'a>(
-    candidates: &mut BTreeSet<&'a Vec<u64>>,
-    index: &'a BTreeMap<(Box<str>, usize), ByText>,
-    labels: &Labels<'_>,
-) -> usize {
-    let mut steps = 0;
-    for ((label, text_length), rules_by_text) in index {
-        steps += 1;
-        let substrings = labels
-            .values(label)
-            .flat_map(|value| value.as_bytes().windows(*text_length));
-        for substring in substrings {
-            steps += 1;
-            if let Some(rule_numbers) = rules_by_text.get(substring) {
-                candidates.insert(rule_numbers);
-            }
-        }
+    /// Whether any acknowledgement may be inherited, and so depend on a second subject.
+    pub(super) fn has_acknowledged(&self) -> bool {
+        !self.acknowledged.is_empty()
     }
-    steps
+
+    /// Drops the cached answers about a subject that has changed or is gone.
+    pub(super) fn forget(&mut self, id: &str) {
+        self.index.forget(id);
+    }
+
+    /// Call this once per turn.
+    pub(super) const fn renew_budget(&mut self) {
+        self.index.renew_budget();
+    }
+
+    /// Whether some questions did not fit into a turn's budget.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.index.has_backlog()
+    }
+
+    pub(super) fn match_backlog(&mut self, subjects: &Subjects) {
+        self.index.match_backlog(subjects.all());
+    }
 }

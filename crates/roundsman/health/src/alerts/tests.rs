@@ -12,6 +12,11 @@ mod suppression;
 mod uncertain_delivery;
 mod warnings;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
 use super::*;
 use model::{Reason, State, Status};
 
@@ -20,6 +25,8 @@ const MINUTE: i64 = 60_000;
 /// One node's alerts state machine, with a store that survives restarts.
 struct Harness {
     core: Alerts,
+    patterns: Patterns,
+    status: Arc<AlertStatus>,
     now: Time,
     entries: BTreeMap<Key, Vec<u8>>,
     plan: Plan,
@@ -45,6 +52,8 @@ impl Harness {
         };
         let mut harness = Self {
             core: Alerts::new("a".into(), Patterns::default(), SLICE, None),
+            patterns: Patterns::default(),
+            status: Arc::default(),
             now: Time(1_000_000),
             entries: BTreeMap::new(),
             plan,
@@ -78,7 +87,7 @@ impl Harness {
 
     /// Restarts the state machine from the stored entries.
     fn boot(&mut self) {
-        self.core = Alerts::new("a".into(), Patterns::default(), SLICE, None);
+        self.core = Alerts::new("a".into(), self.patterns, SLICE, None);
         for (key, value) in self.entries.clone() {
             self.handle(Input::Stored(key, vec![value]));
         }
@@ -124,7 +133,7 @@ impl Harness {
                     self.core
                         .handle(self.now, wall, Input::Answered(id, answer));
                 }
-                Output::AlertStatus(_) => {}
+                Output::AlertStatus(status) => self.status = status,
             }
         }
     }

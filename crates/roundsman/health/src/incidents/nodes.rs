@@ -131,7 +131,7 @@ impl Incidents {
     }
 
     fn update_lossy_peers(&mut self, cx: &Context<'_>, uplink: &Uplink) {
-        self.alerts.has_lossy_peer = has_lossy_peer(cx);
+        self.alerts.set_lossy_peer(has_lossy_peer(cx));
         self.exclude_unsteady_senders(cx, uplink);
     }
 

@@ -1,14 +1,11 @@
 //! Names an alert, and stores its acknowledgement as a silence.
 //!
-//! An operator *acknowledges* an alert to stop further notifications about that incident. A
-//! [`Silence`] selects alerts by *matchers*, which are conditions on labels, and an acknowledgement
-//! uses them to store which alert it is for:
+//! The silence's matchers store which alert it is for:
 //!
 //! - The acknowledgement of a target's outage has only the matcher `target="NAME"`, and
 //!   [`Silence::suppresses`] applies it.
 //! - That of any other kind of alert adds `__alert__="KIND"`.
-//! - An *inherited* one adds `__cause__="KIND/NAME"`. It is written for a dependent target when the
-//!   operator acknowledges its *cause*: the dependency or zone that suppresses its alert.
+//! - An inherited one adds `__cause__="KIND/NAME"`.
 //!
 //! No alert has those two labels, so the acknowledgement never applies as an ordinary silence.
 
@@ -16,11 +13,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-
-use crate::alerts::{
-    Kind, Matcher, OpenAlert, Quieting, STEPS, Silence, Subject, after, fault_id, node_id,
-    zone_as_node,
+use model::alerting::{
+    Kind, Matcher, Quieting, STEPS, Silence, Subject, after, fault_id, node_id, zone_as_node,
 };
+
+use super::OpenAlert;
 use crate::journal::{IncidentKind, Topic};
 
 /// How long an acknowledgement lasts, so that a forgotten incident is notified again.

@@ -1,6 +1,9 @@
 //! Delivery to sinks that fail for some messages or for some time.
 
+use ownership::Member;
+
 use super::*;
+use crate::uplink::Avoided;
 
 fn keyed() -> Harness {
     Harness::with(Sink {
@@ -29,7 +32,8 @@ fn errors() -> [Answer; 4] {
 
 impl Harness {
     fn all(&mut self, count: usize, state: State) {
-        self.core.evaluated_at = self.now;
+        // Evaluate now, so that the next evaluation sees all of the changes.
+        self.handle(Input::Complete);
         (0..count).for_each(|n| self.set_state(&format!("t{n}"), state));
     }
 
@@ -43,7 +47,7 @@ impl Harness {
 
     /// Whether the first sink is failing, and whether it has rejected a message.
     fn failure_flags(&self) -> (bool, bool) {
-        let sink = &self.core.status.sinks[0];
+        let sink = &self.status.sinks[0];
         (sink.failure.is_some(), sink.rejected.is_some())
     }
 }
@@ -340,12 +344,12 @@ fn a_sink_stays_avoided_after_a_reconnection_only_if_the_disconnection_was_long(
             ..Avoided::default()
         }));
         harness.seconds(seconds);
-        assert!(harness.core.status.sinks[0].is_avoided);
+        assert!(harness.status.sinks[0].is_avoided);
         harness.handle(Input::Avoid(Avoided::default()));
         harness.seconds(1);
-        assert_eq!(harness.core.status.sinks[0].is_avoided, waits);
+        assert_eq!(harness.status.sinks[0].is_avoided, waits);
         harness.seconds(30);
-        assert!(!harness.core.status.sinks[0].is_avoided);
+        assert!(!harness.status.sinks[0].is_avoided);
     }
 }
 

@@ -18,7 +18,7 @@ fn only_outages_that_are_still_open_are_sent_when_the_hours_begin() {
     harness.stays("web", State::Down, 10);
     harness.boot();
     harness.stays("db", State::Up, 39);
-    assert!(harness.attempted.is_empty() && harness.core.status.is_delivered());
+    assert!(harness.attempted.is_empty() && harness.status.is_delivered());
     harness.run_minutes(1);
     assert_eq!(harness.received(), ["Begins 0 web"]);
 }
@@ -56,7 +56,7 @@ fn an_alert_that_failed_inside_the_hours_is_retried_outside_them_after_a_restart
         harness.boot();
         harness.run_minutes(10);
         assert_eq!(harness.received(), ["Begins 0 web"]);
-        assert!(harness.core.status.is_delivered());
+        assert!(harness.status.is_delivered());
     }
 }
 

@@ -253,7 +253,7 @@ fn a_rejected_acknowledgement_is_not_a_failure_of_the_sink() {
     harness.acknowledges("shop");
     harness.run_minutes(30);
     assert_eq!(harness.attempted.len(), 2);
-    assert!(harness.core.status.is_delivered());
+    assert!(harness.status.is_delivered());
 }
 
 #[test]

@@ -55,8 +55,8 @@ fn a_response_during_the_sorting_does_not_split_a_retry() {
     assert_eq!(harness.attempted[1].items.len(), 500);
 
     // Stop in the middle of the last of the four passes.
-    let halfway = harness.core.sorted + 3 * 500 + 250;
-    harness.run_until(|harness| harness.core.sorted >= halfway);
+    let halfway = harness.core.sorted() + 3 * 500 + 250;
+    harness.run_until(|harness| harness.core.sorted() >= halfway);
 
     harness.answer = Answer::Delivered;
     let hanging = harness.attempted[0].id;

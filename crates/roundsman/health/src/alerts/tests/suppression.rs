@@ -186,13 +186,13 @@ fn matching_work(targets: usize, pattern: fn(usize) -> String) -> (usize, usize)
     thread_local!(static CALLS: Cell<usize> = const { Cell::new(0) });
     let mut harness = Harness::new();
     harness.plan.sinks.push(Sink::new("chat"));
-    harness.boot();
-    harness.core.silences.patterns = Patterns(|_, _| {
+    harness.patterns = Patterns(|_, _| {
         CALLS.set(CALLS.get() + 1);
         false
     });
+    harness.boot();
     harness.silence("other", 60, Quieting::Silence);
-    let mut silence = Silence::clone(&harness.core.quiet.silences["s1"]);
+    let mut silence = Silence::clone(&harness.core.quiet().silences["s1"]);
     for n in 0..1_000 {
         silence.of = [Matcher {
             is_regex: true,
@@ -242,7 +242,7 @@ fn a_clock_that_is_behind_does_not_prolong_a_silence() {
     harness.silence("web", 60, Quieting::Silence);
     harness.set_state("web", State::Down);
     // A node whose clock is 58 minutes ahead edits the silence, so only 2 of its 60 minutes remain.
-    let mut silence = Silence::clone(&harness.core.quiet.silences["s1"]);
+    let mut silence = Silence::clone(&harness.core.quiet().silences["s1"]);
     silence.updated.0 += 58 * MINUTE;
     harness.handle(Input::Stored(
         Key::Silence("s1".into()),

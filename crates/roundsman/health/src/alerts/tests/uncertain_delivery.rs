@@ -10,7 +10,7 @@ fn doubtful() -> Harness {
 }
 
 fn is_failing(harness: &Harness) -> bool {
-    harness.core.status.sinks[0].failure.is_some()
+    harness.status.sinks[0].failure.is_some()
 }
 
 #[test]

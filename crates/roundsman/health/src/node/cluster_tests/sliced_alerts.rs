@@ -94,7 +94,7 @@ fn assert_one_key_for_all_alerts_and_recoveries(cluster: &TestCluster) {
 fn alerts_and_recoveries_are_sorted_and_stored_a_slice_per_turn() {
     let mut cluster = failing_cluster();
     let sender = sender(&cluster);
-    let sorted = |cluster: &TestCluster| cluster.node(sender).incidents.alerts().sorted;
+    let sorted = |cluster: &TestCluster| cluster.node(sender).incidents.alerts().sorted();
 
     let mut sorted_before = sorted(&cluster);
     let mut version_before = cluster.store(sender).version();
