@@ -36,7 +36,7 @@ pub use outcome::{
 };
 pub use private::{Audience, Private};
 pub use scope::Scope;
-pub use status::{Event, Onset, State, Status, Transition};
+pub use status::{Event, Onset, Resumed, State, Status, Transition};
 pub use transit::{Connection, Dial, Distance, PROMPT, Proxy, Server, Subnet, Transit, host_id};
 
 /// The newest wire version that this build supports.

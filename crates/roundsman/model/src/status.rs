@@ -85,6 +85,61 @@ pub struct Onset {
     pub address: Option<IpAddr>,
 }
 
+/// The end of a maintenance window, a silence, a shared ring or a dependency's outage, once the
+/// target's owner has acted on it.
+///
+/// Released nodes store only the time, and not why it was written. A reader therefore names the
+/// meaning that it relies on: a confirmation, a job's wait, or an end that the outage has outlasted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Resumed(Option<Wall>);
+
+impl Resumed {
+    /// Nothing is confirmed or awaited.
+    pub const NONE: Self = Self(None);
+
+    /// A check that began after `end` has failed, so the outage continues.
+    #[must_use]
+    pub const fn confirmation(end: Wall) -> Self {
+        Self(Some(end))
+    }
+
+    /// A job has until its first run after `end`.
+    #[must_use]
+    pub const fn job_wait(end: Wall) -> Self {
+        Self(Some(end))
+    }
+
+    /// For a probe: whether a failed check has confirmed the outage after an end at `earliest` or later.
+    #[must_use]
+    pub fn is_confirmed_since(self, earliest: Wall) -> bool {
+        self.0.is_some_and(|end| end >= earliest)
+    }
+
+    /// For a job: the time after which its next run is awaited. A success clears it.
+    #[must_use]
+    pub const fn job_waits_since(self) -> Option<Wall> {
+        self.0
+    }
+
+    /// For alerts: the latest end of a shared ring or a suppression that the outage has outlasted.
+    #[must_use]
+    pub const fn outlasted_end(self) -> Option<Wall> {
+        self.0
+    }
+
+    /// Only for decoding a status.
+    #[must_use]
+    pub const fn from_stored(time: Wall) -> Self {
+        Self(Some(time))
+    }
+
+    /// Only for encoding a status.
+    #[must_use]
+    pub const fn stored(self) -> Option<Wall> {
+        self.0
+    }
+}
+
 /// A target's state with its history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
@@ -100,9 +155,8 @@ pub struct Status {
     pub detail: Option<Private>,
     /// The last transitions, oldest first, at most [`Status::RECENT_MAX`].
     pub recent: Box<[Transition]>,
-    /// The end of a maintenance window, a silence or a dependency's outage that the owner has acted on. For a
-    /// probe, a check has failed since. A job has until its next run after this time.
-    pub resumed: Option<Wall>,
+    /// The end of a suppression that the owner has acted on.
+    pub resumed: Resumed,
     /// How the current outage began. Jobs have none, and a stored status may lack it.
     pub onset: Option<Onset>,
     /// Set if the target was flapping at its last transition.
@@ -200,7 +254,10 @@ impl Status {
             reason,
             detail: detail.map(Private::from),
             recent,
-            resumed: (self.resumed).filter(|_| matches!(to, State::Down | State::Unknown)),
+            resumed: match to {
+                State::Down | State::Unknown => self.resumed,
+                State::Up | State::Paused => Resumed::NONE,
+            },
             onset: None,
             flapping: None,
         };

@@ -262,7 +262,7 @@ fn resumed(cx: &Context<'_>, slot: Slot) -> Option<Wall> {
     let unpaused = status.recent.iter().rfind(|it| it.from == State::Paused);
     // After a silence, the job is not `unknown`. That has interrupted no run.
     let follows_window = status.state == State::Unknown && !status.is_outage();
-    let window_ended = status.resumed.filter(|_| follows_window);
+    let window_ended = status.resumed.job_waits_since().filter(|_| follows_window);
     unpaused.map(|it| it.at).max(window_ended)
 }
 

@@ -101,7 +101,8 @@ impl Heartbeats {
         result: CheckResult,
     ) -> bool {
         let is_unknown = status.state == State::Unknown && !status.is_outage();
-        status.resumed.filter(|_| is_unknown).is_some_and(|end| {
+        let waits_since = status.resumed.job_waits_since();
+        waits_since.filter(|_| is_unknown).is_some_and(|end| {
             let is_open =
                 |it: Runs| it.last <= end && (it.due <= end || result != CheckResult::Passed);
             let deadline = self.deadline_after(cx, slot, end);

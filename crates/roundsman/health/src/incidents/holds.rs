@@ -35,7 +35,7 @@ pub(crate) enum Effect {
     /// The target's hold has begun or ended.
     Changed(Slot),
     CheckSoon(Slot),
-    SetResumed(Slot, Option<Wall>),
+    SetResumed(Slot, model::Resumed),
     /// Make a job `unknown` until its first run after the maintenance window that ended at this time.
     DiscountJobFailure(Slot, Wall),
 }

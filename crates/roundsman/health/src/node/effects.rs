@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use base::{Slot, Version, Wall};
+use base::{Slot, Version};
 use model::{Check, Reason, State};
 
 use super::Node;
@@ -164,7 +164,7 @@ impl Node {
     }
 
     /// Does nothing if the target has meanwhile been deleted or handed over.
-    fn set_resumed_if_owner(&mut self, slot: Slot, end: Option<Wall>) {
+    fn set_resumed_if_owner(&mut self, slot: Slot, end: model::Resumed) {
         if self.owns(slot) {
             self.with_verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, end));
         }

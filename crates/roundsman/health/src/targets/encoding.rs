@@ -100,7 +100,7 @@ pub(crate) fn put_status(w: &mut Writer, status: &Status) {
     for transition in &status.recent {
         w.field(6, |w| put_transition(w, transition));
     }
-    if let Some(at) = status.resumed {
+    if let Some(at) = status.resumed.stored() {
         w.field(12, |w| w.signed(at.0));
     }
     if let Some(onset) = &status.onset {
@@ -210,7 +210,7 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
                 counters.successes = field.small("successes")?;
                 counters.window = field.number()?;
             }
-            12 => status.resumed = Some(Wall(field.signed()?)),
+            12 => status.resumed = model::Resumed::from_stored(Wall(field.signed()?)),
             13 => status.onset = Some(get_onset(field)?),
             14 => status.flapping = Some(get_flapping(field)?),
             _ => {}

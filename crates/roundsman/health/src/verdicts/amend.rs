@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, Wall};
-use model::{CheckResult, Reason, State};
+use model::{CheckResult, Reason, Resumed, State};
 
 use super::status::{Recency, after_transition, may_write_status, recency_of};
 use super::votes::rounds::VoteRound;
@@ -104,7 +104,7 @@ impl Verdicts {
     }
 
     /// Sets [`model::Status::resumed`], unless another write of the status is pending.
-    pub(crate) fn set_resumed(&mut self, cx: &mut Context<'_>, slot: Slot, resumed: Option<Wall>) {
+    pub(crate) fn set_resumed(&mut self, cx: &mut Context<'_>, slot: Slot, resumed: Resumed) {
         let entry = self.amendable_entry(cx, slot);
         if let Some(mut entry) = entry.filter(|entry| entry.status.resumed != resumed) {
             entry.status.resumed = resumed;
@@ -134,7 +134,7 @@ impl Verdicts {
         }
 
         status.detail = Some(AFTER_MAINTENANCE.into());
-        status.resumed = Some(end);
+        status.resumed = Resumed::job_wait(end);
         self.write_without_votes(cx, slot, status);
     }
 

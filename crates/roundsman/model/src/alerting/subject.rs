@@ -200,7 +200,7 @@ impl Subject {
             is_job: definition.probe.is_push(),
             lacks_token: false,
             awaits_check: false,
-            resumed: status.resumed,
+            resumed: status.resumed.outlasted_end(),
             onset: status.onset,
             zones,
             group: definition.group.clone(),

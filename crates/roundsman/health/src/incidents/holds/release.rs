@@ -12,7 +12,7 @@
 //! check, or else by the time that it would have marked a working target as up.
 
 use base::{Duration, Slot, Time, Wall};
-use model::{State, Status};
+use model::{Resumed, State, Status};
 
 use super::suppressions::HoldTrigger;
 use super::{Effect, Holds, Sources};
@@ -65,7 +65,7 @@ fn rise_time(row: &OpenRow) -> Duration {
 fn is_hold_needless(hold: &Hold, runs: &Runs, status: &Status) -> bool {
     let has_missed_nothing = status.state == State::Up && runs.due > hold.cause_ended;
     // If the owner has announced a wait, this node would only join it again.
-    let is_wait_announced = status.resumed.is_some();
+    let is_wait_announced = status.resumed.job_waits_since().is_some();
     has_missed_nothing && !is_wait_announced
 }
 
@@ -168,7 +168,8 @@ impl Hold {
 
     /// Whether `status` already tells the other nodes of this wait for a run.
     fn is_announced_in(&self, status: &Status) -> bool {
-        status.resumed.is_some_and(|resumed| !self.renews(resumed))
+        let announced = status.resumed.job_waits_since();
+        announced.is_some_and(|resumed| !self.renews(resumed))
     }
 
     /// The wait for a job's next run, while it keeps the alert back.
@@ -208,8 +209,8 @@ impl Holds {
         if let Some(hold) = self.holds.get_mut(&slot) {
             hold.is_confirmed = true;
             if cx.owns(slot) {
-                self.effects
-                    .push_back(Effect::SetResumed(slot, Some(hold.cause_ended)));
+                let resumed = Resumed::confirmation(hold.cause_ended);
+                self.effects.push_back(Effect::SetResumed(slot, resumed));
             }
         }
     }
@@ -251,7 +252,7 @@ impl Holds {
     /// earlier than this node, so any `resumed` from `resumed_min` on counts.
     fn is_check_answered(&self, row: &OpenRow, end: Wall, resumed_min: Wall) -> bool {
         if row.is_outage() {
-            let is_confirmed = row.status.resumed.is_some_and(|at| at >= resumed_min);
+            let is_confirmed = row.status.resumed.is_confirmed_since(resumed_min);
             let is_new_outage = row.status.since >= end;
             is_confirmed || is_new_outage
         } else {
@@ -263,7 +264,7 @@ impl Holds {
     /// Makes this node wait for the same run of a job as the job's owner.
     fn adopt_owners_wait_if_job(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
         let slot = row.slot;
-        let Some(owner_waits_since) = row.status.resumed else {
+        let Some(owner_waits_since) = row.status.resumed.job_waits_since() else {
             return;
         };
 
@@ -432,8 +433,10 @@ impl Holds {
     /// Winds up the hold of a job that has succeeded and is up. The hold must stay until the owner
     /// has cleared `resumed`, or this node would take that for a new wait.
     fn finish_wait(&mut self, cx: &Context<'_>, slot: Slot, status: &Status) {
-        match status.resumed {
-            Some(_) if cx.owns(slot) => self.effects.push_back(Effect::SetResumed(slot, None)),
+        match status.resumed.job_waits_since() {
+            Some(_) if cx.owns(slot) => self
+                .effects
+                .push_back(Effect::SetResumed(slot, Resumed::NONE)),
             Some(_) => self.release(slot),
             None => self.end_hold(slot),
         }
@@ -455,8 +458,8 @@ impl Holds {
                     .push_back(Effect::DiscountJobFailure(slot, hold.cause_ended));
             }
         } else if !is_announced {
-            self.effects
-                .push_back(Effect::SetResumed(slot, Some(hold.cause_ended)));
+            let resumed = Resumed::job_wait(hold.cause_ended);
+            self.effects.push_back(Effect::SetResumed(slot, resumed));
         }
     }
 }
