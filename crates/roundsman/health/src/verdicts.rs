@@ -40,23 +40,25 @@ mod status;
 mod votes;
 mod yields;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Ticket, Time, Wall};
+use base::{NodeId, Slot, Time, Wall};
 use model::alerting::Warning;
 use model::container::Watch;
-use model::outcome::Probed;
-use model::{Check, CheckResult, Definition, Dial, Reason, Source, Status};
+use model::{Check, CheckResult, Definition, Dial, Reason, Source};
 
-use crate::cluster::LogEvent;
+use crate::cluster::{Cluster, LogEvent, Streak, VoteReply};
 use crate::context::Context;
-use crate::uplink::{self, Attempt, Avoided, Uplink};
+use crate::uplink::{self, Avoided, Uplink};
 use amend::Amendments;
 pub(crate) use cause::{Cause, is_cut_off_detail};
-use coverage::LateReview;
+use coverage::Coverage;
+use evidence::Evidence;
+use lateness::Lateness;
 use overall::Overalls;
-use votes::rounds::VoteRounds;
+use status::StatusWrites;
+use votes::Voting;
 use votes::voter::ConfirmationProbes;
 use yields::Yields;
 
@@ -126,40 +128,11 @@ pub(crate) enum Effect {
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     uplink: Uplink,
-    /// Failed checks that would mark their target as down, and wait for an uplink test to pass.
-    unproven: BTreeMap<Slot, (Attempt, Probed)>,
-    /// The names of the paths whose loss has been logged.
-    lost_paths: BTreeSet<Arc<str>>,
-    /// The running checks of targets that go down at their first failure (`fall: 1`). If a check is still
-    /// running at the given time, this node tests its uplink.
-    decisive_checks: VecDeque<(Time, Slot, Ticket)>,
-    /// Whether this node receives too few packets from its peers, although it considers them alive.
-    is_cut_off: bool,
-    late_review: LateReview,
-    /// Maps each peer whose watermarks are overdue, even briefly, to the time at which they became overdue.
-    overdue_since: BTreeMap<Arc<str>, Time>,
-    /// Maps each failing target that a peer owns to (when the owner's report arrived, failure duration then).
-    failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
-    /// The late watermarks, as (owner, check interval).
-    late_watermarks: BTreeSet<(NodeId, Duration)>,
-    /// For each (owner, check interval), the last time at which the owner was not expected to send a
-    /// watermark. Lateness is measured from that time at the earliest.
-    lateness_baselines: BTreeMap<(NodeId, Duration), Time>,
-    /// When [`Self::review_watermarks`] last ran.
-    watermarks_reviewed_at: Time,
-    /// Statuses written by this node that are not on disk yet.
-    unstored: BTreeMap<Slot, Status>,
-    /// Targets for which another node has written a new status that is not on this node's disk yet.
-    awaited_statuses: BTreeSet<Slot>,
-    /// For each target, how many vote rounds in a row this node has lost because peers saw the target pass.
-    outvoted: BTreeMap<Slot, u8>,
-    /// When this node last lost a vote round because a target timed out here but passed on its peers.
-    outvoted_at: Option<Time>,
-    /// When a missing quorum was last logged.
-    quorum_logged_at: Option<Time>,
-    vote_rounds: VoteRounds,
-    /// The earliest time at which the members that a vote round waits for are pinged again.
-    ping_at: Time,
+    evidence: Evidence,
+    voting: Voting,
+    coverage: Coverage,
+    lateness: Lateness,
+    writes: StatusWrites,
     amendments: Amendments,
     /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
     new_reasons: BTreeMap<Slot, (Reason, u16)>,
@@ -190,7 +163,7 @@ impl Verdicts {
     pub(crate) fn deadline(&self, now: Time) -> Option<Time> {
         let deadlines = [
             self.uplink.deadline(),
-            self.decisive_checks.front().map(|(due, _, _)| *due),
+            self.evidence.deadline(),
             self.confirmation_probes.deadline(),
             self.overalls.is_due().then_some(now),
         ];
@@ -206,7 +179,9 @@ impl Verdicts {
         let peers = cx.members().peer_addresses();
         self.uplink.handle(cx.now, uplink::Input::Peers(peers));
         self.expire_unproven(cx);
-        self.update_contact(cx);
+        if self.coverage.update_contact(cx, &self.uplink) {
+            self.effects.push_back(Effect::AllGapsChanged);
+        }
         self.overalls.retry();
         self.retry_inconclusive(cx);
     }
@@ -219,13 +194,13 @@ impl Verdicts {
     /// Records that this node no longer owns a target. A verdict in progress is kept and finishes during the
     /// handover. If it were dropped, a peer that keeps joining and leaving would interrupt every verdict.
     pub(crate) fn disown(&mut self, slot: Slot) {
-        self.outvoted.remove(&slot);
-        self.awaited_statuses.remove(&slot);
+        self.voting.forget_lost_rounds(slot);
+        self.writes.stop_awaiting_peer(slot);
     }
 
     /// Forgets the inconclusive checks of a target that this node no longer checks.
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
-        self.unproven.remove(&slot);
+        self.evidence.forget(slot);
         self.extra_passes.remove(&slot);
         self.yields.forget_inconclusive(slot);
     }
@@ -236,16 +211,83 @@ impl Verdicts {
         self.disown(slot);
         self.stop_checking(slot);
         self.yields.end_chain(slot);
-        self.unstored.remove(&slot);
+        self.writes.forget_own(slot);
         self.new_reasons.remove(&slot);
-        self.failing_elsewhere.remove(&slot);
+        self.coverage.forget_failures(slot);
         self.confirmation_probes.forget(slot);
         self.uplink.handle(cx.now, uplink::Input::Forget(slot));
     }
 
     /// How many times in a row this node was outvoted on a target.
     pub(crate) fn times_outvoted(&self, slot: Slot) -> u8 {
-        self.outvoted.get(&slot).copied().unwrap_or(0)
+        self.voting.times_outvoted(slot)
+    }
+
+    pub(crate) fn seed(&mut self, seed: u64) {
+        self.voting.seed(seed);
+    }
+
+    pub(crate) fn votes_deadline(&self) -> Option<Time> {
+        self.voting.deadline()
+    }
+
+    pub(crate) fn vote_received(&mut self, now: Time, from: NodeId, reply: VoteReply) {
+        self.voting.record(now, from, reply);
+    }
+
+    pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
+        self.voting.ping_silent_members(cluster, now);
+    }
+
+    pub(crate) fn yield_stored(
+        &mut self,
+        cx: &mut Context<'_>,
+        node: &Arc<str>,
+        target: &Arc<str>,
+        key: &[u8],
+    ) {
+        let changed = self.yields.apply_stored(cx, node, target, key);
+        self.effects.extend(changed.map(Effect::GapChanged));
+    }
+
+    pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
+        let slots = self.yields.member_returned(cx, name).into_iter();
+        self.effects.extend(slots.map(Effect::RoleChanged));
+    }
+
+    pub(crate) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
+        self.yields.take_back_target(cx, name);
+    }
+
+    pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
+        self.yields.expire_yields(cx);
+    }
+
+    pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
+        self.coverage.streak_received(cx, streak);
+    }
+
+    pub(crate) fn set_late_owners(
+        &mut self,
+        cx: &Context<'_>,
+        owners: &[Arc<str>],
+        is_reviewing: bool,
+    ) {
+        if self.coverage.set_late_owners(cx, owners, is_reviewing) {
+            self.effects.push_back(Effect::AllGapsChanged);
+        }
+    }
+
+    pub(crate) fn review_watermarks(
+        &mut self,
+        cx: &Context<'_>,
+        has_alert: impl Fn(&str) -> bool,
+    ) -> Vec<LogEvent> {
+        self.lateness.review(cx, has_alert)
+    }
+
+    pub(crate) const fn lateness(&self) -> &Lateness {
+        &self.lateness
     }
 
     pub(crate) const fn uplink(&self) -> &Uplink {

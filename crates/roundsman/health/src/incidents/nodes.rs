@@ -363,7 +363,7 @@ fn gaps_report_disconnection(cx: &Context<'_>, verdicts: &Verdicts) -> bool {
 /// Whether `node` is a peer of which this node has no reviewed watermark.
 fn lacks_watermark(cx: &Context<'_>, verdicts: &Verdicts, node: NodeId) -> bool {
     let is_reviewed =
-        cx.freshness.watermarks.holds_any(node) && verdicts.is_lateness_current(cx.now);
+        cx.freshness.watermarks.holds_any(node) && verdicts.lateness().is_current(cx.now);
     node != cx.members().me && !is_reviewed
 }
 

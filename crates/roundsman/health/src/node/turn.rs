@@ -326,6 +326,7 @@ impl Node {
             suspects: self.scheduler.suspects().iter().map(Arc::clone).collect(),
             late: self
                 .verdicts
+                .lateness()
                 .late_owners()
                 .map(|id| cluster.members().name_of(id))
                 .collect(),

@@ -149,7 +149,7 @@ fn may_have_role(cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool 
     me == owner
         || me == first_standby
         || cx.is_checked_here(slot)
-        || verdicts.must_check_despite_yield(cx, slot)
+        || verdicts.yields().must_check_despite_yield(cx, slot)
 }
 
 /// Implements the injected bug `KeepsDeadOwners`, with which no node takes over from a dead owner.
@@ -247,7 +247,7 @@ impl Scheduler {
         }
 
         // A node that has given the target up tries again if the present owner cannot take it on.
-        verdicts.must_check_despite_yield(cx, slot)
+        verdicts.yields().must_check_despite_yield(cx, slot)
     }
 
     fn become_owner(

@@ -24,7 +24,7 @@ use model::{CheckResult, Reason, Resumed, State};
 use super::status::{Recency, after_transition, may_write_status, recency_of};
 use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
-use crate::cluster::{Vote, VoteReply, Votes, status_key};
+use crate::cluster::{Vote, VoteReply, Votes};
 use crate::context::Context;
 use crate::targets::{AFTER_MAINTENANCE, Counters, StatusEntry};
 
@@ -112,9 +112,7 @@ impl Verdicts {
 
             // Write directly, because `write_entry` would add the outage to the journal of
             // incidents again.
-            self.unstored.insert(slot, entry.status.clone());
-            let key = status_key(cx.row(slot).name());
-            cx.cluster.write(cx.now, key, Some(entry.encode()));
+            self.writes.put(cx, slot, &entry);
         }
     }
 
@@ -152,10 +150,13 @@ impl Verdicts {
     }
 
     /// Stores the votes that have arrived after their round was decided.
-    pub(super) fn add_late_votes(&mut self, cx: &mut Context<'_>) {
-        let unparked = &mut self.amendments.unparked;
-        self.vote_rounds.received.append(unparked);
-        while let Some((from, reply)) = self.vote_rounds.received.pop() {
+    pub(super) fn add_late_votes(
+        &mut self,
+        cx: &mut Context<'_>,
+        mut votes: Vec<(NodeId, VoteReply)>,
+    ) {
+        votes.append(&mut self.amendments.unparked);
+        while let Some((from, reply)) = votes.pop() {
             self.add_late_vote(cx, from, &reply);
         }
     }

@@ -20,18 +20,21 @@
 //! The alerts ask for a target's gap whenever it may have changed. In a *review*, which
 //! [`Effect::AllGapsChanged`] requests, they ask for that of every target.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
 use model::{Reason, State};
 
+use super::Verdicts;
 use super::cause::Cause;
-use super::{Effect, Verdicts};
+use super::yields::cause_of_yields;
 use crate::cluster::Streak;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::Row;
 use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET};
+use crate::uplink::Uplink;
 
 /// The last review that late owners have caused.
 #[derive(Debug, Default)]
@@ -44,16 +47,57 @@ pub(super) struct LateReview {
 }
 
 impl LateReview {
-    /// Records whether the alerts are still busy with a review. No alert is sent during one, so the
-    /// pause must not begin before this review has ended. A slow node would otherwise begin each
-    /// review before it has finished the last.
-    fn postpone_pause_while_running(&mut self, now: Time, is_any_review_running: bool) {
-        if !is_any_review_running {
+    fn begin_if_due(
+        &mut self,
+        cx: &Context<'_>,
+        long_overdue: Vec<Arc<str>>,
+        is_reviewing: bool,
+    ) -> bool {
+        // No alert is sent during a review, so reviews need a pause, which must not begin before the
+        // review has ended. A slow node would otherwise begin each before it has finished the last.
+        if !is_reviewing {
             self.is_running = false;
         } else if self.is_running {
-            self.pause_began_at = now;
+            self.pause_began_at = cx.now;
         }
+
+        // Review while an owner is long overdue, because more of its targets become stale over
+        // time. Review once more afterwards, to find the targets that are checked again.
+        if long_overdue.is_empty() && self.long_overdue.is_empty() {
+            return false;
+        }
+
+        // A review visits every target, so the pause grows with their number.
+        let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
+        let mut pause = REVIEW_PER_TARGET * targets;
+        if long_overdue == self.long_overdue {
+            // The review can only find that more of their targets are stale, which is less urgent.
+            pause += REVIEW_LATE_EVERY;
+        }
+
+        let is_due = cx.now.since(self.pause_began_at) >= pause;
+        if is_due {
+            *self = Self {
+                long_overdue,
+                is_running: true,
+                pause_began_at: cx.now,
+            };
+        }
+        is_due
     }
+}
+
+/// What this node knows about the targets that its peers check, or fail to.
+#[derive(Debug, Default)]
+pub(super) struct Coverage {
+    /// Whether this node receives too few packets from its peers, although it considers them alive.
+    is_cut_off: bool,
+    /// Since when the watermarks of each peer have been overdue, even if only briefly.
+    overdue_since: BTreeMap<Arc<str>, Time>,
+    late_review: LateReview,
+    /// For each failing target that a peer owns, when the owner's report arrived, and how long the
+    /// target had been failing then.
+    failing_elsewhere: BTreeMap<Slot, (Time, Duration)>,
 }
 
 /// Whether the watermarks of a target's owner prove a recent check, which ran at or after `since` if that is
@@ -71,74 +115,58 @@ fn is_recently_checked_by_peer(cx: &Context<'_>, row: &Row, since: Option<Time>)
     }
 }
 
-/// The least time between two reviews that late owners cause. `has_same_owners` is whether the same
-/// owners are late as at the last review.
-fn pause_between_reviews(cx: &Context<'_>, has_same_owners: bool) -> Duration {
-    // A review visits every target, so the pause grows with their number.
-    let targets = u32::try_from(cx.targets.rows().capacity()).unwrap_or(u32::MAX);
-    let pause = REVIEW_PER_TARGET * targets;
-    if has_same_owners {
-        // The review can only find that more of their targets are stale, which is less urgent.
-        pause + REVIEW_LATE_EVERY
-    } else {
-        pause
-    }
-}
-
-impl Verdicts {
-    /// Records which `owners` are late in reporting their checks, and periodically requests a
-    /// *review*, in which the alerts look for the targets that nobody checks.
-    ///
-    /// `is_reviewing` is whether any review is still running.
-    pub(crate) fn set_late_owners(
+impl Coverage {
+    /// Records which `owners` are late with their watermarks, and returns whether the gaps of all
+    /// targets must be reviewed now. `is_reviewing` is whether any such review is still running.
+    pub(super) fn set_late_owners(
         &mut self,
         cx: &Context<'_>,
         owners: &[Arc<str>],
         is_reviewing: bool,
-    ) {
+    ) -> bool {
         self.overdue_since.retain(|name, _| owners.contains(name));
         for name in owners {
             self.overdue_since.entry(Arc::clone(name)).or_insert(cx.now);
         }
 
-        self.late_review
-            .postpone_pause_while_running(cx.now, is_reviewing);
-
-        // Review while an owner is long overdue, because more of its targets become stale over
-        // time. Review once more afterwards, to find the targets that are checked again.
-        let long_overdue = self.long_overdue_owners(cx);
-        let is_any_overdue = !long_overdue.is_empty();
-        let last_review_had_overdue = !self.late_review.long_overdue.is_empty();
-        if is_any_overdue || last_review_had_overdue {
-            self.request_review_if_due(cx, long_overdue);
-        }
-    }
-
-    /// Requests a review of all gaps, unless the last one that late owners caused is too recent. No
-    /// alert is sent during a review, so reviews need a pause between them.
-    fn request_review_if_due(&mut self, cx: &Context<'_>, long_overdue: Vec<Arc<str>>) {
-        let has_same_owners = long_overdue == self.late_review.long_overdue;
-        let paused_for = cx.now.since(self.late_review.pause_began_at);
-        if paused_for >= pause_between_reviews(cx, has_same_owners) {
-            self.late_review = LateReview {
-                long_overdue,
-                is_running: true,
-                // This is moved forward for as long as the review runs.
-                pause_began_at: cx.now,
-            };
-            self.effects.push_back(Effect::AllGapsChanged);
-        }
-    }
-
-    /// The owners whose watermarks have been overdue for longer than a restart would explain.
-    fn long_overdue_owners(&self, cx: &Context<'_>) -> Vec<Arc<str>> {
-        // Every watermark is overdue after this node has slept, so count only the time since it woke.
+        // A restart explains a short delay. Every watermark is overdue after this node has slept, so
+        // count only the time since it woke.
         let woke_at = cx.continuity.woke_at();
-        self.overdue_since
+        let long_overdue = self
+            .overdue_since
             .iter()
             .filter(|(_, since)| cx.now.since(woke_at.max(**since)) >= RESTART)
             .map(|(name, _)| Arc::clone(name))
-            .collect()
+            .collect();
+        self.late_review
+            .begin_if_due(cx, long_overdue, is_reviewing)
+    }
+
+    /// Updates whether this node is cut off from its peers, and returns whether that has changed.
+    /// This is quicker than the failure detector, which on an isolated node needs about ten seconds
+    /// to declare each member dead.
+    pub(super) fn update_contact(&mut self, cx: &Context<'_>, uplink: &Uplink) -> bool {
+        // A sleeping machine receives nothing, so count only the time since it woke. But a node that
+        // is already cut off must not seem connected just because it has woken up.
+        let mut silent_for = cx.now.since(cx.members().last_packet);
+        if !self.is_cut_off {
+            silent_for = silent_for.min(cx.now.since(cx.continuity.woke_at()));
+        }
+        let are_peers_silent = cx.has_live_peer() && silent_for > PEER_TIMEOUT;
+
+        // A lossy link delivers some packets but no results, so the node is also cut off if its
+        // uplink is down and it suspects a peer.
+        let suspects_peer = || {
+            let mut members = cx.members().membership.members();
+            members.any(|member| member.state == membership::State::Suspect)
+        };
+        let is_cut_off = are_peers_silent || (uplink.is_disconnected() && suspects_peer());
+        std::mem::replace(&mut self.is_cut_off, is_cut_off) != is_cut_off
+    }
+
+    /// Drops what a peer has reported about a target's failures.
+    pub(super) fn forget_failures(&mut self, slot: Slot) {
+        self.failing_elsewhere.remove(&slot);
     }
 
     /// Whether the target is stale and its owner's watermarks have been overdue for at least `RESTART`.
@@ -156,48 +184,12 @@ impl Verdicts {
         view.is_stale(row, last_check_age) && view.is_stale_remotely(row, cx.now, || cx.wall())
     }
 
-    /// Updates whether this node is cut off from its peers. If that has changed, has the alerts
-    /// look again for the targets that nobody checks. Call it once a second.
-    ///
-    /// This is quicker than the failure detector, which on an isolated node needs about ten seconds
-    /// to declare each member dead.
-    pub(super) fn update_contact(&mut self, cx: &Context<'_>) {
-        let are_peers_silent = cx.has_live_peer() && self.peers_silent_for(cx) > PEER_TIMEOUT;
-
-        // A lossy link delivers some packets but no results, so the node is also cut off if its uplink is
-        // down and it suspects a peer.
-        let suspects_peer = || {
-            let mut members = cx.members().membership.members();
-            members.any(|member| member.state == membership::State::Suspect)
-        };
-        let is_cut_off = are_peers_silent || (self.uplink.is_disconnected() && suspects_peer());
-
-        if is_cut_off != self.is_cut_off {
-            self.is_cut_off = is_cut_off;
-            self.effects.push_back(Effect::AllGapsChanged);
-        }
-    }
-
-    /// Returns how long no peer has sent a packet to this node.
-    fn peers_silent_for(&self, cx: &Context<'_>) -> Duration {
-        let since_last_packet = cx.now.since(cx.members().last_packet);
-
-        // A node that is already cut off must not seem connected just because it has woken up.
-        if self.is_cut_off {
-            return since_last_packet;
-        }
-
-        // A sleeping machine receives nothing, so count only the time since it woke.
-        let awake_for = cx.now.since(cx.continuity.woke_at());
-        since_last_packet.min(awake_for)
-    }
-
     /// Handles a peer's report of a target's failures in a row (a `streak`). Remembers how long the
     /// target has been failing, if it is still `up`.
     ///
     /// For example, a shop fails from 10:00, and the peer dies before it can declare the shop down.
     /// The shop then counts as unchecked since 10:00, so the alert about that is sent sooner.
-    pub(crate) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
+    pub(super) fn streak_received(&mut self, cx: &Context<'_>, streak: &Streak) {
         let Some(slot) = cx.slot_of(&streak.target) else {
             return;
         };
@@ -210,33 +202,6 @@ impl Verdicts {
             self.failing_elsewhere.insert(slot, (cx.now, failing_for));
         } else {
             self.failing_elsewhere.remove(&slot);
-        }
-    }
-
-    /// Returns why no node can check a target (the cause of its *gap*), for the alert about that.
-    /// Returns `None` if the target has no gap.
-    pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let mut cause = self.detect_gap(cx, slot)?;
-        self.blame_uplink_if_offline(slot, &mut cause);
-
-        // Failed checks that never led to a `down` also count as time without a result.
-        if let Some(failing_for) = self.failing_for_according_to_owner(cx, slot)
-            && failing_for > cause.without_result_for
-        {
-            cause.without_result_for = failing_for;
-        }
-        Some(cause)
-    }
-
-    /// Corrects a `cause` that blames one network path, if this node has turned out to be offline.
-    /// For example, "no response from 10.0.0.0/24" misleads once the whole uplink is lost.
-    fn blame_uplink_if_offline(&self, slot: Slot, cause: &mut Cause) {
-        let blames_one_path = cause.is_lost_path() && cause.detail.is_some();
-        if blames_one_path && self.uplink.is_offline() {
-            let no_particular_path = None;
-            let loss = self.uplink.describe_loss(slot, no_particular_path);
-            cause.reason = loss.reason.into();
-            cause.detail = loss.detail;
         }
     }
 
@@ -253,6 +218,53 @@ impl Verdicts {
         let report_age = cx.now.since(reported_at);
         let is_current = report_age < interval + PEER_TIMEOUT * 2;
         (is_current && !cx.owns(slot)).then(|| lasted + report_age)
+    }
+
+    /// Why the results of a target that a peer owns do not reach this node, or `None` if they do.
+    fn gap_cause_of_peer_target(
+        &self,
+        cx: &Context<'_>,
+        uplink: &Uplink,
+        slot: Slot,
+    ) -> Option<Cause> {
+        let are_results_missing = self.is_cut_off || self.is_stale_at_overdue_owner(cx, slot);
+        if !are_results_missing {
+            return None;
+        }
+
+        // Blame the owner only if this node has both an uplink and contact with its peers.
+        let cause = if uplink.is_disconnected() {
+            Cause::lost_uplink()
+        } else if self.is_cut_off {
+            Cause::cut_off()
+        } else {
+            Cause::silent_owner()
+        };
+        Some(cause)
+    }
+}
+
+impl Verdicts {
+    /// Returns why no node can check a target (the cause of its *gap*), for the alert about that.
+    /// Returns `None` if the target has no gap.
+    pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        let mut cause = self.detect_gap(cx, slot)?;
+
+        // "No response from 10.0.0.0/24" misleads once the whole uplink has turned out to be lost.
+        let blames_one_path = cause.is_lost_path() && cause.detail.is_some();
+        if blames_one_path && self.uplink.is_offline() {
+            let loss = self.uplink.describe_loss(slot, None);
+            cause.reason = loss.reason.into();
+            cause.detail = loss.detail;
+        }
+
+        // Failed checks that never led to a `down` also count as time without a result.
+        if let Some(failing_for) = self.coverage.failing_for_according_to_owner(cx, slot)
+            && failing_for > cause.without_result_for
+        {
+            cause.without_result_for = failing_for;
+        }
+        Some(cause)
     }
 
     /// Returns why no node gets results for a target. Returns `None` if the target has results, or
@@ -293,11 +305,12 @@ impl Verdicts {
         let own_inconclusive_cause = self.yields.cause(slot).cloned();
         if cx.is_yielded_by_all(slot) {
             // Prefer what this node has seen to the cause that is stored with the yields.
-            Some(own_inconclusive_cause.unwrap_or_else(|| self.cause_of_yields(cx, slot)))
+            Some(own_inconclusive_cause.unwrap_or_else(|| cause_of_yields(cx, slot)))
         } else if cx.owns(slot) {
             own_inconclusive_cause
         } else {
-            self.gap_cause_of_peer_target(cx, slot)
+            self.coverage
+                .gap_cause_of_peer_target(cx, &self.uplink, slot)
         }
     }
 
@@ -330,24 +343,6 @@ impl Verdicts {
             .min_by_key(|cause| (cause.is_no_live_node(), cause.reason.clone()))
     }
 
-    /// Why the results of a target that a peer owns do not reach this node, or `None` if they do.
-    fn gap_cause_of_peer_target(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        let are_results_missing = self.is_cut_off || self.is_stale_at_overdue_owner(cx, slot);
-        if !are_results_missing {
-            return None;
-        }
-
-        // Blame the owner only if this node has both an uplink and contact with its peers.
-        let cause = if self.uplink.is_disconnected() {
-            Cause::lost_uplink()
-        } else if self.is_cut_off {
-            Cause::cut_off()
-        } else {
-            Cause::silent_owner()
-        };
-        Some(cause)
-    }
-
     /// Whether a recent check, on any node, has confirmed the status that a target shows. If `since` is set
     /// and a peer owns the target, that check must also have run at or after `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
@@ -362,28 +357,15 @@ impl Verdicts {
 
         let zone_checks = self.overalls.zone_checks(slot);
         if !zone_checks.is_empty() {
-            self.has_result_in_any_zone(cx, row, zone_checks, since)
+            // One zone's result suffices, but a zone that sees an outage cannot confirm an overall `up`.
+            let contradicts = |check: Slot| row.state() == State::Up && cx.row(check).is_outage();
+            let mut checks = zone_checks.iter();
+            checks.any(|&check| !contradicts(check) && self.has_result(cx, check, since))
         } else if cx.owns(slot) {
             cx.active[slot.index()].has_recent_result(cx.now)
         } else {
             is_recently_checked_by_peer(cx, row, since)
         }
-    }
-
-    /// Like [`Self::has_result`], for a target that is checked from each zone. One zone's result suffices.
-    fn has_result_in_any_zone(
-        &self,
-        cx: &Context<'_>,
-        row: &Row,
-        zone_checks: &[Slot],
-        since: Option<Time>,
-    ) -> bool {
-        // A zone that sees an outage cannot confirm an overall `up`.
-        let contradicts = |check: Slot| row.state() == State::Up && cx.row(check).is_outage();
-        zone_checks
-            .iter()
-            .filter(|&&check| !contradicts(check))
-            .any(|&check| self.has_result(cx, check, since))
     }
 
     /// Returns why a target that is checked from each zone still fails, if no zone has recovered

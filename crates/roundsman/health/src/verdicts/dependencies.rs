@@ -101,6 +101,7 @@ impl Verdicts {
             || dependency_results.counters.state == model::State::Down;
         if is_failing_here
             || self
+                .coverage
                 .failing_for_according_to_owner(cx, dependency)
                 .is_some()
         {

@@ -27,44 +27,90 @@
 //! `cx.active` holds this node's state for each target that it checks. The *agent* runs the probes.
 //! A [`Defect`] is a deliberate bug that only tests turn on.
 
+mod judge;
 mod paths;
 mod symptoms;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Duration, Slot, Ticket, Time};
 use model::outcome::Probed;
-use model::{CheckResult, InconclusiveReason, Reason, State};
+use model::{CheckResult, InconclusiveReason, State};
 
 use super::{Effect, Verdicts};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{ActiveCheck, Role, streak};
-use crate::timing::{RECHECK, RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
+use crate::timing::{RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
 use crate::uplink::{self, Attempt, Path, PathId, Proof, Route, Symptom};
+use judge::{Facts, Judgement, judge};
 use paths::has_room_for_test;
 use symptoms::{failed_at_proxy, is_timeout, symptom_of};
 
-/// Why a check's result is treated as inconclusive, whatever a test of its path would show.
-struct InconclusiveCause {
-    reason: InconclusiveReason,
-    detail: Arc<str>,
+/// The checks that wait for tests of their paths, and the losses that the tests have found.
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    /// The failures that were judged [`Judgement::AwaitTest`].
+    unproven: BTreeMap<Slot, (Attempt, Probed)>,
+    /// The running checks of targets that go down at their first failure (`fall: 1`). If a check is
+    /// still running at the given time, this node tests its path.
+    decisive_checks: VecDeque<(Time, Slot, Ticket)>,
+    /// The names of the paths whose loss has been logged.
+    lost_paths: BTreeSet<Arc<str>>,
 }
 
-impl InconclusiveCause {
-    /// This node cannot judge the target, but another node may be able to.
-    fn node_cannot_check(detail: Arc<str>) -> Self {
-        Self {
-            reason: InconclusiveReason::Unable,
-            detail,
-        }
+impl Evidence {
+    pub(super) fn deadline(&self) -> Option<Time> {
+        self.decisive_checks.front().map(|(due, _, _)| *due)
     }
-}
 
-/// Whether a failed check has waited too long for the test of its path.
-fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
-    now.since(attempt.started) >= probed.timeout + TEST_TIMEOUT
+    /// Drops a target's failure that waits for a test.
+    pub(super) fn forget(&mut self, slot: Slot) {
+        self.unproven.remove(&slot);
+    }
+
+    /// Takes the failures that have waited too long for their tests.
+    fn take_expired(&mut self, now: Time) -> Vec<(Attempt, Probed)> {
+        let expired = self.unproven.extract_if(.., |_, (attempt, probed)| {
+            now.since(attempt.started) >= probed.timeout + TEST_TIMEOUT
+        });
+        expired.map(|(_slot, failure)| failure).collect()
+    }
+
+    /// Takes the next decisive check that is due for a test and still running, and returns its slot.
+    fn take_slow_check(&mut self, cx: &Context<'_>) -> Option<Slot> {
+        while let Some(&(due, slot, ticket)) = self.decisive_checks.front() {
+            let active = &cx.active[slot.index()];
+            let is_running = active.in_flight && active.ticket == ticket;
+            if is_running && due > cx.now {
+                return None;
+            }
+            self.decisive_checks.pop_front();
+            if is_running {
+                return Some(slot);
+            }
+        }
+        None
+    }
+
+    /// Returns an [`Effect::PathChanged`] for each path that was lost or is no longer lost.
+    fn update_lost_paths(&mut self, now: Time, paths: &uplink::States) -> Vec<Effect> {
+        let lost_since: BTreeMap<Arc<str>, Time> = paths
+            .iter()
+            .filter_map(|(name, lost_at)| lost_at.map(|at| (Arc::clone(name), at)))
+            .collect();
+        let lost_now = lost_since.keys().cloned().collect();
+        let lost_before = std::mem::replace(&mut self.lost_paths, lost_now);
+
+        let changed = lost_before.symmetric_difference(&self.lost_paths);
+        changed
+            .map(|name| {
+                let lost_at = lost_since.get(name).copied();
+                Effect::PathChanged(lost_at.unwrap_or(now), Arc::clone(name), lost_at.is_some())
+            })
+            .collect()
+    }
 }
 
 fn path_of(route: Option<Route>) -> Option<PathId> {
@@ -97,33 +143,6 @@ fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
     }
 }
 
-/// The result to report to the agent, which does not affect the status. A failure that waits for
-/// its proof is reported as a failure, and one whose proof is missing or outdated as inconclusive.
-fn reported_result(result: CheckResult, proof: Proof) -> CheckResult {
-    match proof {
-        Proof::Given | Proof::Pending => result,
-        Proof::Outdated | Proof::Missing => {
-            CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
-        }
-    }
-}
-
-/// Why a check has not passed, if this node may be to blame for that.
-fn failure_that_may_be_own_fault(
-    result: CheckResult,
-    proof: Proof,
-    inconclusive_cause: Option<&InconclusiveCause>,
-) -> Option<Reason> {
-    match result {
-        CheckResult::Failed(reason) if proof != Proof::Given || inconclusive_cause.is_some() => {
-            Some(reason)
-        }
-        // This node's name servers do not respond.
-        CheckResult::Inconclusive(InconclusiveReason::NameServer) => Some(Reason::NameServer),
-        _ => None,
-    }
-}
-
 /// Whether the usual pause of a second between two tests is too long for a failed check.
 fn is_test_urgent(active: &ActiveCheck, result: CheckResult, is_decisive: bool) -> bool {
     // The target could fail `fall` times during the pause, and the test would miss a loss that has
@@ -132,19 +151,6 @@ fn is_test_urgent(active: &ActiveCheck, result: CheckResult, is_decisive: bool) 
     // A refusal comes at once, perhaps right after a test, so the pause would delay the verdict.
     let is_quick_and_decisive = is_decisive && !is_timeout(result);
     is_checked_several_times_a_second || is_quick_and_decisive
-}
-
-/// Counts how often in a row a target has responded while the witnesses of its path were silent. A
-/// few such responses show that the target does not depend on the witnesses, so that their silence
-/// no longer makes its failures inconclusive.
-fn count_response_in_silence(active: &mut ActiveCheck, are_witnesses_silent: bool) {
-    if !are_witnesses_silent {
-        active.responses_in_silence = 0;
-    } else if is_first_check_of_period(active) {
-        // Count at most one response per half `RECHECK`. Otherwise a frequently checked target
-        // would seem independent before the silent witnesses have even been tried again.
-        active.responses_in_silence = active.responses_in_silence.saturating_add(1);
-    }
 }
 
 /// Returns this node's vote on a failure that a peer has seen. The vote is the `result` of this
@@ -176,20 +182,12 @@ fn vote_for(
     result
 }
 
-/// Whether a target's last check is its first in the current period. A period is half as long as
-/// `RECHECK`, the pause between two tries of a silent host.
-fn is_first_check_of_period(active: &ActiveCheck) -> bool {
-    let period_of = |Time(micros)| micros / crate::timing::micros(RECHECK / 2);
-    period_of(active.last_start) != period_of(active.previous_start())
-}
-
 /// Whether a target goes down if its next `failures` checks all fail, and only at the last of them.
 fn goes_down_after(active: &ActiveCheck, failures: u8) -> bool {
-    let passed = false;
     let mut counters = active.counters;
     let mut new_state = None;
     for _ in 0..failures {
-        new_state = counters.step(active.rule, passed);
+        new_state = counters.step(active.rule, false);
     }
     new_state == Some(State::Down)
 }
@@ -197,205 +195,143 @@ fn goes_down_after(active: &ActiveCheck, failures: u8) -> bool {
 impl Verdicts {
     /// Whether a target's last check has failed, and waits for a test of this node's network.
     pub(crate) fn awaits_proof(&self, slot: Slot) -> bool {
-        self.unproven.contains_key(&slot)
+        self.evidence.unproven.contains_key(&slot)
     }
 
     /// Counts the result of a regular check towards the target's status, and reports it as
     /// [`Effect::Judged`].
-    ///
-    /// A failure that this node's own network may have caused needs a [`Proof`] that the network
-    /// works. For example, a shop's timeout says nothing if no other host responds either.
-    pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
+    pub(crate) fn count(&mut self, cx: &mut Context<'_>, probed: Probed) {
         let slot = probed.slot;
-        let probe_result = streak::evaluate(&probed);
-        let network_proof = self.judge_network(cx, &probed, probe_result);
-        let (result, proof) = self.apply_overrides(cx, &mut probed, probe_result, network_proof);
+        let result = streak::evaluate(&probed);
+        let attempt = self.observe_path(cx, &probed, result);
+        let path = attempt.map_or(Proof::Given, |attempt| self.evaluate_path(cx, &attempt));
+        let needs_proof = match attempt {
+            Some(attempt) if path == Proof::Pending => self.prepare_proof(cx, &probed, &attempt),
+            _ => false,
+        };
 
-        self.effects
-            .push_back(Effect::Judged(slot, reported_result(result, proof)));
+        let judgement = judge(Facts {
+            result,
+            path,
+            needs_proof,
+            inconclusive_cause: self.inconclusive_cause(cx, &probed, result),
+            // A pass, which is the usual result, need not read the definition.
+            ignores_uplink: result != CheckResult::Passed
+                && cx.row(slot).definition().ignore_uplink,
+        });
 
-        let waits_for_network_test = proof == Proof::Pending;
-        if waits_for_network_test {
-            return;
+        let reported = match judgement {
+            Judgement::Counts(result) => result,
+            Judgement::Inconclusive(reason, _) => CheckResult::Inconclusive(reason),
+            Judgement::AwaitTest => result,
+            Judgement::Repeat => CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
+        };
+        self.effects.push_back(Effect::Judged(slot, reported));
+
+        if let (Judgement::AwaitTest, Some(attempt)) = (&judgement, attempt) {
+            self.evidence
+                .unproven
+                .entry(slot)
+                .or_insert((attempt, probed));
+        } else {
+            // This result supersedes an earlier failure that still waits for its test.
+            self.evidence.forget(slot);
+            self.apply_judgement(cx, probed, judgement);
         }
-        // This result supersedes an earlier failure that still waits for its test.
-        self.unproven.remove(&slot);
-        self.apply_result_by_proof(cx, slot, proof, result, probed.detail);
     }
 
-    /// Decides whether this node's own network worked well enough for a check's `result` to count,
-    /// and records what the check shows about that network.
-    fn judge_network(
+    /// Records a check's path, and any response on it. Returns the check as an [`Attempt`] if this
+    /// node's network may have made it fail.
+    fn observe_path(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
         result: CheckResult,
-    ) -> Proof {
-        let active = &mut cx.active[probed.slot.index()];
+    ) -> Option<Attempt> {
+        let slot = probed.slot;
+        let active = &mut cx.active[slot.index()];
         let route = self.uplink.route(cx.now, probed, active.interval);
         active.path = path_of(route);
 
         let Some(symptom) = symptom_of(probed, result, active.path) else {
-            // Nothing points to a network problem, so there is nothing to prove.
             self.record_response(cx, probed, route, result);
-            return Proof::Given;
+            return None;
         };
-        self.seek_proof(cx, probed, route, symptom)
-    }
-
-    /// Overrides a check's `result` in two cases: the target has `ignore_uplink`, or the check has
-    /// an [`InconclusiveCause`], whose text is then stored in `probed.detail`.
-    ///
-    /// An overridden result needs no network test, so it is returned with `Proof::Given`.
-    fn apply_overrides(
-        &self,
-        cx: &Context<'_>,
-        probed: &mut Probed,
-        result: CheckResult,
-        proof: Proof,
-    ) -> (CheckResult, Proof) {
-        let inconclusive_cause = match result {
-            CheckResult::Passed => self.inconclusive_cause_of_pass(cx, probed),
-            CheckResult::Failed(reason) => self.inconclusive_cause_of_failure(cx, probed, reason),
-            CheckResult::Inconclusive(_) => None,
-        };
-
-        // With `ignore_uplink`, the user wants a failure even if this node may be to blame.
-        if let Some(reason) =
-            failure_that_may_be_own_fault(result, proof, inconclusive_cause.as_ref())
-            && cx.row(probed.slot).definition().ignore_uplink
-        {
-            return (CheckResult::Failed(reason), Proof::Given);
-        }
-
-        // With a cause such as an unreachable proxy, the check says nothing about the target.
-        if let Some(inconclusive_cause) = inconclusive_cause {
-            probed.detail = Some(inconclusive_cause.detail);
-            return (
-                CheckResult::Inconclusive(inconclusive_cause.reason),
-                Proof::Given,
-            );
-        }
-        (result, proof)
-    }
-
-    /// Counts a check's `result` only if `proof` shows that this node's own network worked.
-    /// Otherwise the check is counted as inconclusive, or discarded and repeated.
-    ///
-    /// `proof` is never `Pending`.
-    fn apply_result_by_proof(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        proof: Proof,
-        result: CheckResult,
-        detail: Option<Arc<str>>,
-    ) {
-        match proof {
-            // The path works, so the result is the target's own.
-            Proof::Given => self.apply_result(cx, slot, result, detail),
-            // The path seems lost, so the failure says nothing about the target.
-            Proof::Missing => {
-                let inconclusive = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
-                self.apply_result(cx, slot, inconclusive, None);
-            }
-            // The path may have been lost when the check started, so repeat the check. With a short
-            // interval, the next regular check is soon enough.
-            Proof::Outdated | Proof::Pending => {
-                if cx.active[slot.index()].interval > RETRY_AFTER {
-                    self.effects.push_back(Effect::CheckSoon(slot));
-                }
-            }
-        }
-    }
-
-    /// Decides whether a failure counts, although this node's own network may have caused it.
-    ///
-    /// Returns [`Proof::Pending`] if the failure must wait in `unproven` for a test of the network.
-    ///
-    /// For example, with `fall: 3`, if other hosts are known but none has recently proven the
-    /// network, the first timeout simply counts, the second also requests a test, and the third
-    /// waits for a test's result.
-    fn seek_proof(
-        &mut self,
-        cx: &mut Context<'_>,
-        probed: &Probed,
-        route: Option<Route>,
-        symptom: Symptom,
-    ) -> Proof {
-        let slot = probed.slot;
-        let earliest_test_start = earliest_valid_test_start(cx, probed);
-        let active = &mut cx.active[slot.index()];
-        let attempt = Attempt {
+        Some(Attempt {
             slot,
             route,
             symptom,
             state: active.counters.state,
             started: active.last_start,
-            since: earliest_test_start,
-        };
+            since: earliest_valid_test_start(cx, probed),
+        })
+    }
 
-        // Record the failure, and judge it by what is already known about the network.
-        let proof = self
-            .uplink
-            .evaluate(cx.now, &attempt, &mut active.responses_in_silence);
+    /// Records a failure on its path, and returns what is known about the path so far.
+    fn evaluate_path(&mut self, cx: &mut Context<'_>, attempt: &Attempt) -> Proof {
+        let responses = &mut cx.active[attempt.slot.index()].responses_in_silence;
+        let proof = self.uplink.evaluate(cx.now, attempt, responses);
         if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
             return Proof::Given;
         }
-
-        match proof {
-            Proof::Pending => self.count_or_await_test(cx, probed, attempt),
-            decided => decided,
-        }
+        proof
     }
 
-    /// Handles a failure while it is unknown whether this node's own network works. A *decisive*
-    /// failure, such as the one that makes the target down, waits in `unproven` for a test of the
-    /// network (`Pending`). Any other failure counts at once (`Given`).
-    fn count_or_await_test(
-        &mut self,
-        cx: &Context<'_>,
-        probed: &Probed,
-        attempt: Attempt,
-    ) -> Proof {
-        let slot = probed.slot;
-        let active = &cx.active[slot.index()];
+    /// Requests a test for a failure on an unproven path if one will be needed, and returns whether
+    /// this failure must wait for it. With `fall: 3`, the first timeout simply counts, the second
+    /// also requests a test, and the third is *decisive* and waits.
+    fn prepare_proof(&mut self, cx: &Context<'_>, probed: &Probed, attempt: &Attempt) -> bool {
+        let active = &cx.active[probed.slot.index()];
 
-        let goes_down_now = goes_down_after(active, 1);
-        let is_decisive = goes_down_now || self.needs_proof_at_once(cx, slot);
+        // After a check that has not confirmed the status, any failure is decisive in two cases. If
+        // the target is down, it would end the gap, although this node may still be offline. If a
+        // node has yielded the target, this one may have to do so promptly too.
+        let is_down_or_yielded = || {
+            active.counters.state == State::Down
+                || self.yields.is_yielded(cx.row(probed.slot).name())
+        };
+        let is_decisive =
+            goes_down_after(active, 1) || (!active.confirms_status && is_down_or_yielded());
 
         // Occasional timeouts are common, so start testing only one failure before `down`.
-        let goes_down_at_next_failure = goes_down_after(active, 2);
-        if is_decisive || goes_down_at_next_failure {
+        if is_decisive || goes_down_after(active, 2) {
             let is_urgent = is_test_urgent(active, probed.result, is_decisive);
-            self.request_test_with_urgency(cx.now, path_of(attempt.route), is_urgent);
+            let request = uplink::Input::TestRequested(path_of(attempt.route), is_urgent);
+            self.uplink.handle(cx.now, request);
         }
 
         // A standby checks the target without writing its status, so it need not wait.
-        let must_wait = is_decisive && active.role != Role::ActiveStandby;
-        if must_wait {
-            self.unproven
-                .entry(slot)
-                .or_insert_with(|| (attempt, probed.clone()));
-            Proof::Pending
-        } else {
-            Proof::Given
+        is_decisive && active.role != Role::ActiveStandby
+    }
+
+    fn apply_judgement(&mut self, cx: &mut Context<'_>, probed: Probed, judgement: Judgement) {
+        let slot = probed.slot;
+        match judgement {
+            Judgement::Counts(result) => self.apply_result(cx, slot, result, probed.detail),
+            Judgement::Inconclusive(reason, detail) => {
+                self.apply_result(cx, slot, CheckResult::Inconclusive(reason), detail);
+            }
+            // With a short interval, the next regular check is soon enough.
+            Judgement::Repeat if cx.active[slot.index()].interval > RETRY_AFTER => {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
+            Judgement::Repeat | Judgement::AwaitTest => {}
         }
     }
 
-    /// Whether a failure must wait for a test even if it does not complete a streak. That is so if
-    /// the previous check has not confirmed the target's status, for example because it was
-    /// inconclusive, and one of these holds:
-    ///
-    /// - The target is already down. A failure that counts would end its gap, although this node
-    ///   may still be offline.
-    /// - A node has yielded the target. This node may have to yield it promptly too.
-    fn needs_proof_at_once(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let active = &cx.active[slot.index()];
-        if active.confirms_status {
-            return false;
+    /// Decides the failures that have waited too long for a test. Call it once a second.
+    pub(super) fn expire_unproven(&mut self, cx: &mut Context<'_>) {
+        for (attempt, probed) in self.evidence.take_expired(cx.now) {
+            // If a witness has responded to every attempt so far, the path works and is only slow.
+            let is_slow = self.uplink.judges(&attempt).any(Path::is_responding);
+            let path = if is_slow {
+                Proof::Given
+            } else {
+                Proof::Missing
+            };
+            let judgement = judge(Facts::after_waiting(probed.result, path));
+            self.apply_judgement(cx, probed, judgement);
         }
-        active.counters.state == State::Down || self.yields.is_yielded(cx.row(slot).name())
     }
 
     /// Records the outcome of a probe outside the target's schedule, and returns the vote that this
@@ -429,40 +365,14 @@ impl Verdicts {
         vote_for(probed, adjusted_result, symptom, &self.uplink)
     }
 
-    /// Decides the failed checks that have waited too long for a test of this node's network. Call
-    /// it once a second.
-    pub(super) fn expire_unproven(&mut self, cx: &mut Context<'_>) {
-        let expired: Vec<_> = self
-            .unproven
-            .extract_if(.., |_, (attempt, probed)| {
-                has_expired(cx.now, attempt, probed)
-            })
-            .collect();
-        for (slot, (attempt, probed)) in expired {
-            let proof = self.proof_from_unfinished_test(&attempt);
-            self.apply_result_by_proof(cx, slot, proof, probed.result, probed.detail);
-        }
-    }
-
-    /// Judges a failure by a network test that is still running. If another host has responded to
-    /// every attempt so far, the network works and is only slow, so the failure counts.
-    fn proof_from_unfinished_test(&self, attempt: &Attempt) -> Proof {
-        let mut paths_under_test = self.uplink.judges(attempt);
-        if paths_under_test.any(Path::is_responding) {
-            Proof::Given
-        } else {
-            Proof::Missing
-        }
-    }
-
     /// Decides the failed checks that were waiting to learn whether this node's own network works.
     /// Call it when a network test has finished. Requests another test for those still undecided.
     fn reevaluate_unproven(&mut self, cx: &mut Context<'_>) {
-        let waiting: Vec<Slot> = self.unproven.keys().copied().collect();
+        let waiting: Vec<Slot> = self.evidence.unproven.keys().copied().collect();
         let mut tests_needed = BTreeSet::new();
 
         for slot in waiting {
-            let (attempt, _) = self.unproven[&slot];
+            let (attempt, _) = self.evidence.unproven[&slot];
             let active = &mut cx.active[slot.index()];
             let proof = self
                 .uplink
@@ -472,14 +382,16 @@ impl Verdicts {
                 // A refusal comes at once, so only the pause between tests would delay the verdict.
                 let is_urgent = attempt.symptom == Symptom::Refusal;
                 tests_needed.insert((path_of(attempt.route), is_urgent));
-            } else if let Some((_attempt, probed)) = self.unproven.remove(&slot) {
-                self.apply_result_by_proof(cx, slot, proof, probed.result, probed.detail);
+            } else if let Some((_attempt, probed)) = self.evidence.unproven.remove(&slot) {
+                let judgement = judge(Facts::after_waiting(probed.result, proof));
+                self.apply_judgement(cx, probed, judgement);
             }
         }
 
         // The finished test may have started too early for the checks that are still undecided.
         for (path, is_urgent) in tests_needed {
-            self.request_test_with_urgency(cx.now, path, is_urgent);
+            self.uplink
+                .handle(cx.now, uplink::Input::TestRequested(path, is_urgent));
         }
     }
 }

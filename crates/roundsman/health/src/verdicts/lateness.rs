@@ -12,22 +12,32 @@
 //! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
 //! pending, and `Progress` only that they had results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, NodeId, Time};
 
-use super::Verdicts;
 use crate::cluster::{Basis, Dated, LogEvent, is_stale};
 use crate::context::Context;
 
-impl Verdicts {
+/// Which watermarks are *late*: so old that all their targets are stale.
+#[derive(Debug, Default)]
+pub(crate) struct Lateness {
+    /// The late watermarks, as (owner, check interval).
+    late: BTreeSet<(NodeId, Duration)>,
+    /// For each (owner, check interval), the last time at which no watermark could be expected.
+    /// Lateness is measured from that time at the earliest.
+    baselines: BTreeMap<(NodeId, Duration), Time>,
+    reviewed_at: Time,
+}
+
+impl Lateness {
     pub(crate) fn late_owners(&self) -> impl Iterator<Item = NodeId> {
-        self.late_watermarks.iter().map(|(owner, _)| *owner)
+        self.late.iter().map(|(owner, _)| *owner)
     }
 
     /// Whether [`Self::late_owners`] is current. A watermark may have arrived since an earlier review.
-    pub(crate) fn is_lateness_current(&self, now: Time) -> bool {
-        self.watermarks_reviewed_at == now
+    pub(crate) fn is_current(&self, now: Time) -> bool {
+        self.reviewed_at == now
     }
 
     /// Finds the nodes that are late in reporting their checks. Such a report is a *watermark*: "I
@@ -35,14 +45,14 @@ impl Verdicts {
     ///
     /// Returns the events to log: each change of lateness, and the age of this node's own
     /// watermarks. `has_alert` tells whether there is already an alert about the named node.
-    pub(crate) fn review_watermarks(
+    pub(super) fn review(
         &mut self,
         cx: &Context<'_>,
         has_alert: impl Fn(&str) -> bool,
     ) -> Vec<LogEvent> {
-        self.lateness_baselines = self.current_lateness_baselines(cx);
-        self.watermarks_reviewed_at = cx.now;
-        let late_before = std::mem::take(&mut self.late_watermarks);
+        self.baselines = self.current_baselines(cx);
+        self.reviewed_at = cx.now;
+        let late_before = std::mem::take(&mut self.late);
         let send_spacing = cx.freshness.spacing(cx.cluster);
 
         let mut events = Vec::new();
@@ -57,12 +67,12 @@ impl Verdicts {
 
             let key = (owner, interval);
             let age = watermark.at.age(cx.now);
-            let baseline = self.lateness_baselines.get(&key).copied();
+            let baseline = self.baselines.get(&key).copied();
             let age_counted_as_lateness =
                 age_counted_as_lateness(cx, owner, age, baseline, || has_alert(&name));
             let is_late = are_all_targets_stale(age_counted_as_lateness, interval, send_spacing);
             if is_late {
-                self.late_watermarks.insert(key);
+                self.late.insert(key);
             }
 
             let was_late = late_before.contains(&key);
@@ -90,8 +100,8 @@ impl Verdicts {
     /// Returns, for each owner and check interval, the time from which lateness is measured: the
     /// last time at which no watermark could be expected. That is now if the owner has no targets
     /// with that interval, or if it is this node and has just woken from sleep.
-    fn current_lateness_baselines(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
-        let has_just_woken = self.watermarks_reviewed_at < cx.continuity.woke_at();
+    fn current_baselines(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
+        let has_just_woken = self.reviewed_at < cx.continuity.woke_at();
 
         let mut baselines = BTreeMap::new();
         for (&(owner, interval, _basis), _watermark) in cx.freshness.watermarks.held() {
@@ -100,7 +110,7 @@ impl Verdicts {
             let was_asleep = owner == cx.members().me && has_just_woken;
             if was_asleep || !has_targets(cx, &name, interval) {
                 baselines.insert(key, cx.now);
-            } else if let Some(&earlier) = self.lateness_baselines.get(&key) {
+            } else if let Some(&earlier) = self.baselines.get(&key) {
                 baselines.insert(key, earlier);
             }
         }

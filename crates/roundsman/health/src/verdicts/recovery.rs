@@ -15,7 +15,7 @@ use std::sync::Arc;
 use base::Slot;
 use model::State;
 
-use super::Verdicts;
+use super::yields::Yields;
 use crate::cluster::Vote;
 use crate::context::Context;
 use crate::targets::{Row, StatusEntry};
@@ -60,84 +60,82 @@ fn can_any_node_end_outage(row: &Row, entry: &StatusEntry) -> bool {
     is_unconfirmed && !votes_in(entry).iter().any(saw_pass)
 }
 
-impl Verdicts {
-    /// Returns why a pass on this node must not end the target's outage; `None` if the pass counts.
-    ///
-    /// For example, a shop fails from London but has always passed from Paris. Another pass from
-    /// Paris proves no recovery, so Paris leaves the end of the outage to London.
-    pub(super) fn outage_elsewhere(&self, cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
-        // Most passes return here, before the stored status has to be read.
-        let active = &cx.active[slot.index()];
-        let is_up = active.counters.state == State::Up;
-        let has_failed_here = active.has_failed;
-        if is_up || has_failed_here || cx.is_alone {
-            return None;
-        }
-
-        // A target that is not up need not have an outage. It may be new, for example.
-        let row = cx.row(slot);
-        if !row.is_outage() {
-            return None;
-        }
-
-        let entry = row.entry();
-        if can_any_node_end_outage(row, &entry) {
-            return None;
-        }
-
-        let peers = self.peers_that_must_see_recovery(cx, slot, &entry);
-        if peers.is_empty() {
-            return None;
-        }
-        let names = peers.join(", ");
-        Some(format!("it passes here, but has failed from {names}").into())
+/// Returns why a pass on this node must not end the target's outage; `None` if the pass counts.
+///
+/// For example, a shop fails from London but has always passed from Paris. Another pass from
+/// Paris proves no recovery, so Paris leaves the end of the outage to London.
+pub(super) fn outage_elsewhere(cx: &Context<'_>, yields: &Yields, slot: Slot) -> Option<Arc<str>> {
+    // Most passes return here, before the stored status has to be read.
+    let active = &cx.active[slot.index()];
+    let is_up = active.counters.state == State::Up;
+    let has_failed_here = active.has_failed;
+    if is_up || has_failed_here || cx.is_alone {
+        return None;
     }
 
-    /// Returns the peers to which this node leaves the end of an outage: the peers that saw the
-    /// failure and may check the target again.
-    ///
-    /// The list is empty if this node saw the failure too, and so can judge the recovery itself.
-    fn peers_that_must_see_recovery<'a>(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        entry: &'a StatusEntry,
-    ) -> Vec<&'a str> {
-        let me = &cx.members().name;
-        let observers = nodes_that_saw_failure(entry);
-        if observers.contains(&me) {
-            return Vec::new();
-        }
-
-        let votes = votes_in(entry);
-        let has_voted_pass = votes.iter().any(|vote| vote.node == *me && saw_pass(vote));
-        observers
-            .into_iter()
-            .filter(|name| self.is_worth_waiting_for(cx, slot, name, has_voted_pass))
-            .map(|name| &**name)
-            .collect()
+    // A target that is not up need not have an outage. It may be new, for example.
+    let row = cx.row(slot);
+    if !row.is_outage() {
+        return None;
     }
 
-    /// Whether to leave the end of an outage to the node `name`, which has seen the failure. `has_voted_pass`
-    /// is whether this node saw the target pass when it voted on the outage.
-    fn is_worth_waiting_for(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        name: &Arc<str>,
-        has_voted_pass: bool,
-    ) -> bool {
-        // Wait for a live node if it can check the target.
-        let mut live_members = cx.cluster.ownership.members();
-        if let Some(member) = live_members.find(|member| member.name == *name) {
-            let is_in_target_zones = member.is_eligible(cx.zones_of(slot));
-            return is_in_target_zones && !self.yields.has_yielded(name, cx.row(slot).name());
-        }
-
-        // Wait for a dead member while it may be rebooting. If this node has voted "pass", its
-        // passes prove no recovery, so keep waiting until the member is removed.
-        let absent_for = cx.now.since(cx.members().last_packet_or_start(name));
-        let may_be_rebooting = absent_for < REBOOT;
-        cx.members().is_known(name) && (may_be_rebooting || has_voted_pass)
+    let entry = row.entry();
+    if can_any_node_end_outage(row, &entry) {
+        return None;
     }
+
+    let peers = peers_that_must_see_recovery(cx, yields, slot, &entry);
+    if peers.is_empty() {
+        return None;
+    }
+    let names = peers.join(", ");
+    Some(format!("it passes here, but has failed from {names}").into())
+}
+
+/// Returns the peers to which this node leaves the end of an outage: the peers that saw the
+/// failure and may check the target again.
+///
+/// The list is empty if this node saw the failure too, and so can judge the recovery itself.
+fn peers_that_must_see_recovery<'a>(
+    cx: &Context<'_>,
+    yields: &Yields,
+    slot: Slot,
+    entry: &'a StatusEntry,
+) -> Vec<&'a str> {
+    let me = &cx.members().name;
+    let observers = nodes_that_saw_failure(entry);
+    if observers.contains(&me) {
+        return Vec::new();
+    }
+
+    let votes = votes_in(entry);
+    let has_voted_pass = votes.iter().any(|vote| vote.node == *me && saw_pass(vote));
+    observers
+        .into_iter()
+        .filter(|name| is_worth_waiting_for(cx, yields, slot, name, has_voted_pass))
+        .map(|name| &**name)
+        .collect()
+}
+
+/// Whether to leave the end of an outage to the node `name`, which has seen the failure. `has_voted_pass`
+/// is whether this node saw the target pass when it voted on the outage.
+fn is_worth_waiting_for(
+    cx: &Context<'_>,
+    yields: &Yields,
+    slot: Slot,
+    name: &Arc<str>,
+    has_voted_pass: bool,
+) -> bool {
+    // Wait for a live node if it can check the target.
+    let mut live_members = cx.cluster.ownership.members();
+    if let Some(member) = live_members.find(|member| member.name == *name) {
+        let is_in_target_zones = member.is_eligible(cx.zones_of(slot));
+        return is_in_target_zones && !yields.has_yielded(name, cx.row(slot).name());
+    }
+
+    // Wait for a dead member while it may be rebooting. If this node has voted "pass", its
+    // passes prove no recovery, so keep waiting until the member is removed.
+    let absent_for = cx.now.since(cx.members().last_packet_or_start(name));
+    let may_be_rebooting = absent_for < REBOOT;
+    cx.members().is_known(name) && (may_be_rebooting || has_voted_pass)
 }

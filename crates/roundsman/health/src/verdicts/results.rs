@@ -27,6 +27,7 @@ use base::Slot;
 use model::{CheckResult, InconclusiveReason, Reason, State};
 
 use super::cause::Cause;
+use super::votes::{is_lone_down, needs_votes};
 use super::yields::is_in_contact;
 use super::{Effect, Verdicts, Why};
 use crate::cluster::Dated;
@@ -237,7 +238,7 @@ impl Verdicts {
             // This also takes the target back, if it can.
             self.end_gap(cx, slot);
         } else if may_take_back {
-            self.end_yield_if_able(cx, slot);
+            self.yields.end_yield_if_able(cx, slot);
         }
     }
 
@@ -389,7 +390,7 @@ impl Verdicts {
         state: State,
         why: Why,
     ) {
-        if state == State::Down && self.needs_votes(cx, slot) {
+        if state == State::Down && needs_votes(cx, slot) {
             // The counters already say `down`. Restore their old state until the votes are in, but
             // keep the failure counted.
             let active = &mut cx.active[slot.index()];
@@ -414,7 +415,10 @@ impl Verdicts {
     ) {
         // A *lone* `down` is one that a node of a two-node cluster has declared without the other.
         // If the target still fails when both nodes are alive again, put that `down` to a vote.
-        if why.is_failure() && self.can_review_lone_down(cx, slot) {
+        if why.is_failure()
+            && is_lone_down(cx.row(slot))
+            && cx.cluster.living_in(cx.zones_of(slot)) > 1
+        {
             self.store_counters_if_changed(cx, slot, counters_before);
             return self.request_votes(cx, slot, why);
         }
@@ -465,7 +469,7 @@ impl Verdicts {
         let is_owner = cx.active[slot.index()].role == Role::Owner;
         let gets_results = || !cx.is_yielded_by_all(slot);
         // Another node's newer status has yet to reach this node's disk.
-        let is_newer_status_coming = || self.awaited_statuses.contains(&slot);
+        let is_newer_status_coming = || self.writes.awaits_peer(slot);
         is_owner && gets_results() && self.is_streak_decided(cx, slot) && !is_newer_status_coming()
     }
 

@@ -16,6 +16,7 @@
 //! A *streak* is a run of results that has not changed the status yet; [`Counters`] counts it. A
 //! *gap* is a time in which no node can check a target.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Slot, Wall};
@@ -70,6 +71,44 @@ fn has_ended_outage(status: &Status, since: Wall) -> bool {
         .any(|(from, to)| is_outage(from) && !is_outage(to) && to.at >= since)
 }
 
+/// The statuses that are on their way to this node's disk.
+#[derive(Debug, Default)]
+pub(super) struct StatusWrites {
+    /// Those that this node has written.
+    unstored: BTreeMap<Slot, Status>,
+    /// The targets for which another node has written one.
+    awaited: BTreeSet<Slot>,
+}
+
+impl StatusWrites {
+    /// Writes `entry` to the store, and remembers its status until it is on disk.
+    pub(super) fn put(&mut self, cx: &mut Context<'_>, slot: Slot, entry: &StatusEntry) {
+        let key = status_key(cx.row(slot).name());
+        self.unstored.insert(slot, entry.status.clone());
+        cx.cluster.write(cx.now, key, Some(entry.encode()));
+    }
+
+    fn stored(&mut self, slot: Slot, status: &Status) {
+        self.awaited.remove(&slot);
+        let is_stored = |written: &Status| status.transition >= written.transition;
+        if self.unstored.get(&slot).is_some_and(is_stored) {
+            self.unstored.remove(&slot);
+        }
+    }
+
+    pub(super) fn awaits_peer(&self, slot: Slot) -> bool {
+        self.awaited.contains(&slot)
+    }
+
+    pub(super) fn stop_awaiting_peer(&mut self, slot: Slot) {
+        self.awaited.remove(&slot);
+    }
+
+    pub(super) fn forget_own(&mut self, slot: Slot) {
+        self.unstored.remove(&slot);
+    }
+}
+
 impl Verdicts {
     pub(crate) fn is_unconfirmed(&self, cx: &Context<'_>, slot: Slot) -> bool {
         self.newest_status(cx, slot).is_unconfirmed()
@@ -78,7 +117,7 @@ impl Verdicts {
     /// A target's newest known status, even if it is not on disk or in the view yet. Always derive the next
     /// status from this one, because a write replaces every version that the store holds.
     pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
-        let being_written = self.unstored.get(&row.slot).cloned();
+        let being_written = self.writes.unstored.get(&row.slot).cloned();
         let local = being_written.unwrap_or_else(|| row.status());
         let (in_store, _siblings) = cluster.held_status(row.name());
         match in_store {
@@ -136,7 +175,7 @@ impl Verdicts {
         // is on the local disk. Writing it again would record one change of state twice.
         let is_ahead_of_row = newest.transition > cx.row(slot).transition();
         if newest.state == to && is_ahead_of_row {
-            self.awaited_statuses.insert(slot);
+            self.writes.awaited.insert(slot);
             return;
         }
 
@@ -167,7 +206,7 @@ impl Verdicts {
         let has_predecessor = status.transition > 1;
         let follows_outage = || has_predecessor && self.newest_status(cx, slot).is_outage();
         if status.is_outage() || follows_outage() {
-            self.put_entry_in_store(cx, slot, &entry);
+            self.writes.put(cx, slot, &entry);
             // Tell the journal that an outage has begun, changed or ended.
             self.effects
                 .push_back(Effect::Outage(slot, Box::new(entry)));
@@ -175,15 +214,8 @@ impl Verdicts {
             // Another node may have stored an outage concurrently. End it in the journal before
             // this write replaces it.
             self.end_concurrent_outages_in_journal(cx, slot, status);
-            self.put_entry_in_store(cx, slot, &entry);
+            self.writes.put(cx, slot, &entry);
         }
-    }
-
-    /// Writes `entry` to the store, and remembers its status until it is on disk.
-    fn put_entry_in_store(&mut self, cx: &mut Context<'_>, slot: Slot, entry: &StatusEntry) {
-        let key = status_key(cx.row(slot).name());
-        self.unstored.insert(slot, entry.status.clone());
-        cx.cluster.write(cx.now, key, Some(entry.encode()));
     }
 
     /// Like [`Self::write_entry`], but removes any votes that the stored status has.
@@ -210,15 +242,12 @@ impl Verdicts {
             self.end_concurrent_outages_in_journal(cx, slot, &winner.status);
         }
 
-        self.unstored.insert(slot, winner.status.clone());
-
         // Mark the entry as chosen, so that readers do not take it for a new observation.
         let chosen = StatusEntry {
             is_chosen: true,
             ..winner
         };
-        cx.cluster
-            .write(cx.now, status_key(&name), Some(chosen.encode()));
+        self.writes.put(cx, slot, &chosen);
         self.effects
             .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
     }
@@ -271,18 +300,14 @@ impl Verdicts {
     /// drops what a peer has reported about failures under the previous status, and lets late votes
     /// amend it. Returns whether this node is still writing a newer status.
     pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
-        self.awaited_statuses.remove(&slot);
-        self.failing_elsewhere.remove(&slot);
+        self.writes.stored(slot, &entry.status);
+        self.coverage.forget_failures(slot);
         self.amendments.track(slot, entry);
-        let is_stored = |written: &Status| entry.status.transition >= written.transition;
-        if self.unstored.get(&slot).is_some_and(is_stored) {
-            self.unstored.remove(&slot);
-        }
         self.is_writing(slot)
     }
 
     /// Whether this node has written a status that is not on disk yet.
     pub(crate) fn is_writing(&self, slot: Slot) -> bool {
-        self.unstored.contains_key(&slot)
+        self.writes.unstored.contains_key(&slot)
     }
 }

@@ -30,16 +30,14 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
-use model::InconclusiveReason;
 use ownership::Standing;
 
 use super::cause::Cause;
-use super::{Effect, Verdicts};
 use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::timing::{PASSED_OVER_FOR, RETRY_AFTER, STALL, UNSTEADY_FOR};
-use stored::decode_cause;
+pub(super) use stored::cause_of_yields;
 
 /// How long an expired yield is extended if it cannot end yet, so that it is not examined every
 /// second.
@@ -99,7 +97,7 @@ pub(crate) struct Yields {
     standby_verdicts: BTreeSet<Slot>,
     /// The extra checks that run ahead of the schedule, sorted by due time.
     retries: BTreeSet<(Time, Slot)>,
-    /// The name of the target that [`Verdicts::probe_next_yielded_target`] has probed last.
+    /// The name of the target that [`Self::next_to_probe`] has returned last.
     last_probed: Arc<str>,
 }
 
@@ -175,19 +173,6 @@ impl Yields {
             .any(|(_, cause)| cause.is_lost_path())
     }
 
-    /// Stores the `cause` of a target's latest inconclusive check, and returns the time of the
-    /// first such check in a row.
-    fn remember_inconclusive(&mut self, now: Time, slot: Slot, mut cause: Cause) -> Time {
-        let mut first_at = now;
-        if let Some((since, previous_cause)) = self.inconclusive.get(&slot) {
-            first_at = *since;
-            // This is the time without a result before the first check, so it does not grow.
-            cause.without_result_for = previous_cause.without_result_for;
-        }
-        self.inconclusive.insert(slot, (first_at, cause));
-        first_at
-    }
-
     /// Forgets the inconclusive checks of a target, with the retry that the first of them has
     /// scheduled and any verdict as a standby. Returns whether there were any such checks. The
     /// target's yields stay.
@@ -209,29 +194,61 @@ impl Yields {
         self.retries.insert((at, slot));
     }
 
-    /// Advances `last_probed` to the next target that this node has yielded, and wraps around after
-    /// the last.
-    fn advance_last_probed(&mut self) {
+    fn take_due_retry(&mut self, now: Time) -> Option<Slot> {
+        self.retries.first().filter(|(at, _)| *at <= now)?;
+        self.retries.pop_first().map(|(_, slot)| slot)
+    }
+
+    /// Stores the `cause` of a target's latest inconclusive check, and returns whether that check is
+    /// the first in a row. The first schedules a retry, unless the next check is near.
+    fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, mut cause: Cause) -> bool {
+        // A verdict as a standby no longer shows that this node can check the target.
+        self.standby_verdicts.remove(&slot);
+
+        if let Some((_, known)) = self.inconclusive.get_mut(&slot) {
+            // This is the time without a result before the first check, so it does not grow.
+            cause.without_result_for = known.without_result_for;
+            *known = cause;
+            return false;
+        }
+
+        self.inconclusive.insert(slot, (cx.now, cause));
+        if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
+            self.retry_at(cx.now + RETRY_AFTER, slot);
+        }
+        true
+    }
+
+    fn inconclusive_targets(&self) -> impl Iterator<Item = Slot> {
+        self.inconclusive.keys().copied()
+    }
+
+    /// The name of one of the targets that this node has yielded. Successive calls take them in turn.
+    fn next_to_probe(&mut self) -> &str {
         let later = self
             .own
             .range::<str, _>((Excluded(&*self.last_probed), Unbounded));
         let next = later.chain(&self.own).next();
         self.last_probed = next.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
+        &self.last_probed
     }
-}
 
-/// Whether a peer would learn of a write to the store.
-pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
-    cx.now.since(cx.members().last_packet) < STALL
-}
+    /// Shortens this node's yields after a path has returned, except for those for lost votes. They
+    /// do not end at once, because a lossy link may fail again, and targets that kept moving would
+    /// never get a verdict.
+    pub(super) fn shorten_after_loss(&mut self, now: Time) {
+        let yielded = self.own.values_mut();
+        for own in yielded.filter(|own| own.why != YieldReason::Outvoted) {
+            own.until = own.until.min(now + UNSTEADY_FOR);
+        }
+    }
 
-impl Verdicts {
     /// Whether this node must keep checking a target that it has yielded, because the owner cannot
     /// be relied on: it has yielded the target too, or is *draining* (giving up its targets). A
     /// node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_check_despite_yield(&self, cx: &Context<'_>, slot: Slot) -> bool {
         // Most nodes have yielded nothing, and then need not read the target's name.
-        let own_yields = &self.yields.own;
+        let own_yields = &self.own;
         let has_yielded = !own_yields.is_empty() && own_yields.contains_key(cx.row(slot).name());
         if !has_yielded || Defect::EveryNodeYields.is_in(cx.defect) {
             return false;
@@ -244,48 +261,14 @@ impl Verdicts {
         cx.is_yielded_by_all(slot) || is_owner_draining()
     }
 
-    /// Probes one of the targets that this node has yielded. Successive calls take them in turn.
-    fn probe_next_yielded_target(&mut self, cx: &mut Context<'_>) {
-        self.yields.advance_last_probed();
-        if let Some(slot) = cx.slot_of(&self.yields.last_probed)
-            && cx.may_probe(slot)
-        {
-            self.probe_for_self(cx, slot);
-        }
-    }
-
-    /// Why the nodes that have yielded a target cannot probe it.
-    pub(super) fn cause_of_yields(&self, cx: &Context<'_>, slot: Slot) -> Cause {
-        let name = cx.row(slot).name();
-        let mut nodes = cx.cluster.ownership.owners(slot);
-        let read = |node: &str| decode_cause(cx.cluster.store.get(&unable_key(node, name))?);
-        let stored = nodes.find_map(|node| read(&node.name));
-        stored.map_or_else(
-            || Cause::of(InconclusiveReason::Unable, None),
-            |(cause, _)| cause,
-        )
-    }
-
-    /// Ends a target's gap, because the target has a result again. Forgets its chain of yields and
-    /// its inconclusive checks, and takes it back if [`Self::end_yield_if_able`] allows that.
-    pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.end_yield_if_able(cx, slot);
-
-        let had_chain = self.yields.end_chain(slot);
-        let was_inconclusive = self.yields.forget_inconclusive(slot);
-        if had_chain || was_inconclusive {
-            self.effects.push_back(Effect::GapChanged(slot));
-        }
-    }
-
     /// Takes a yielded target back after a conclusive result. If this node yielded because it was outvoted,
     /// its results are in doubt. It then takes the target back only if no other node can check it.
     pub(super) fn end_yield_if_able(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        if self.yields.own.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
+        if self.own.is_empty() || Defect::EveryNodeYields.is_in(cx.defect) {
             return;
         }
         let name = cx.row(slot).shared_name();
-        let why = self.yields.own.get(&name).map(|own| own.why);
+        let why = self.own.get(&name).map(|own| own.why);
         if why == Some(YieldReason::CannotProbe) || self.must_check_despite_yield(cx, slot) {
             self.take_back_target(cx, &name);
         }
@@ -298,65 +281,34 @@ impl Verdicts {
         // alert that the target is unchecked.
         let name = cx.row(slot).shared_name();
         let has_peers = cx.members().others() > 0;
-        if !has_peers || self.yields.own.contains_key(&name) {
+        if !has_peers || self.own.contains_key(&name) {
             return;
         }
 
         let yield_key = unable_key(&cx.members().name, &name);
         let until = cx.now + PASSED_OVER_FOR;
-        self.yields.own.insert(name, Yield { until, why });
+        self.own.insert(name, Yield { until, why });
 
         let value = self.encoded_gap_cause(cx, slot);
         cx.cluster.write(cx.now, yield_key, Some(value));
     }
 
     /// Takes a yielded target back, for example because its definition has changed.
-    pub(crate) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
+    pub(super) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
         let now = cx.now;
-        if self.yields.own.remove(name).is_some() {
+        if self.own.remove(name).is_some() {
             let key = unable_key(&cx.members().name, name);
             cx.cluster.write(now, key, None);
         }
     }
 
-    /// After a reload of the config, which may have fixed the cause, takes back the targets that
-    /// this node could not probe and checks those without a result again. Yields for lost votes
-    /// stay.
-    pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
-        self.take_back_where(cx, |own| own.why != YieldReason::Outvoted);
-        self.recheck_inconclusive(cx);
-    }
-
-    /// Checks the targets without a result again after the uplink has returned. Also shortens this
-    /// node's yields to at most `UNSTEADY_FOR`, except for those for lost votes. They do not end at
-    /// once, because a lossy link may fail again, and targets that kept moving would never get a
-    /// verdict.
-    pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
-        let yielded = self.yields.own.values_mut();
-        for own in yielded.filter(|own| own.why != YieldReason::Outvoted) {
-            own.until = own.until.min(cx.now + UNSTEADY_FOR);
-        }
-        self.recheck_inconclusive(cx);
-    }
-
-    /// Has the gap of each target without a result reviewed, and checks the target soon if its interval is
-    /// long.
-    fn recheck_inconclusive(&mut self, cx: &mut Context<'_>) {
-        for slot in self.yields.inconclusive.keys().copied().collect::<Vec<_>>() {
-            self.effects.push_back(Effect::GapChanged(slot));
-            if cx.active[slot.index()].interval > RETRY_AFTER {
-                self.effects.push_back(Effect::CheckSoon(slot));
-            }
-        }
-    }
-
     /// Takes back the targets whose yields have expired, and extends the yields that cannot end
     /// yet.
-    pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn expire_yields(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.take_back_where(cx, |own| own.until <= now);
 
-        for own in self.yields.own.values_mut() {
+        for own in self.own.values_mut() {
             // An expired yield is still here if this node is retrying the target without a result.
             if own.until <= now {
                 own.until = now + EXTENSION;
@@ -372,7 +324,7 @@ impl Verdicts {
             cx.known(name)
                 .is_some_and(|entry| self.must_check_despite_yield(cx, entry.slot))
         };
-        let yielded = self.yields.own.iter();
+        let yielded = self.own.iter();
         let ended = yielded.filter(|(name, own)| selects(**own) && !is_retried(name));
         let names: Vec<Arc<str>> = ended.map(|(name, _)| Arc::clone(name)).collect();
 
@@ -380,4 +332,9 @@ impl Verdicts {
             self.take_back_target(cx, &name);
         }
     }
+}
+
+/// Whether a peer would learn of a write to the store.
+pub(super) fn is_in_contact(cx: &Context<'_>) -> bool {
+    cx.now.since(cx.members().last_packet) < STALL
 }

@@ -8,7 +8,6 @@
 //!   paths work. An `Input::TestRequested` asks it for a test.
 //! - An *extra probe* runs outside the schedule, for a peer's vote or to test a witness.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -16,13 +15,11 @@ use base::{Duration, Slot, Time};
 use model::outcome::Probed;
 use model::{Check, CheckResult, Connection, Dial, State};
 
-use super::count_response_in_silence;
 use super::symptoms::witness_connection;
 use crate::cluster::Section;
 use crate::context::Context;
 use crate::explain::{Consulted, PathReport};
-use crate::targets::ActiveCheck;
-use crate::timing::RETRANSMISSION;
+use crate::timing::{RECHECK, RETRANSMISSION, micros};
 use crate::uplink::{self, Contact, Path, PathId, Route, Symptom};
 use crate::verdicts::cause::Cause;
 use crate::verdicts::{Effect, Verdicts};
@@ -67,52 +64,26 @@ impl Verdicts {
         let (_interval, timeout) = cx.row(check.slot).interval_and_timeout();
         if has_room_for_test(timeout) {
             let due = cx.now + RETRANSMISSION;
-            self.decisive_checks
+            self.evidence
+                .decisive_checks
                 .push_back((due, check.slot, check.ticket));
         }
     }
 
     /// Requests a test of `path`, or of all paths if it is `None`. The test can wait a second.
     fn request_test(&mut self, now: Time, path: Option<PathId>) {
-        let is_urgent = false;
-        self.request_test_with_urgency(now, path, is_urgent);
-    }
-
-    /// Like [`Self::request_test`], but an urgent test shortens the usual pause of a second between
-    /// two tests.
-    pub(super) fn request_test_with_urgency(
-        &mut self,
-        now: Time,
-        path: Option<PathId>,
-        is_urgent: bool,
-    ) {
         self.uplink
-            .handle(now, uplink::Input::TestRequested(path, is_urgent));
+            .handle(now, uplink::Input::TestRequested(path, false));
     }
 
     /// Handles the end of a sleep of this machine. The failures that were waiting for a test are
     /// dropped, and their targets are checked again. All paths are tested, because the network may
     /// not be back yet.
     pub(crate) fn handle_wake_up(&mut self, now: Time) {
-        for slot in std::mem::take(&mut self.unproven).into_keys() {
+        for slot in std::mem::take(&mut self.evidence.unproven).into_keys() {
             self.yields.retry_at(now, slot);
         }
         self.request_test(now, None);
-    }
-
-    /// Requests the tests that [`Self::check_started`] has scheduled, for the checks that are still running.
-    fn test_for_slow_checks(&mut self, cx: &mut Context<'_>) {
-        while let Some(&(due, slot, ticket)) = self.decisive_checks.front() {
-            let active = &cx.active[slot.index()];
-            let is_running = active.in_flight && active.ticket == ticket;
-            if is_running {
-                if due > cx.now {
-                    return;
-                }
-                self.request_test(cx.now, active.path);
-            }
-            self.decisive_checks.pop_front();
-        }
     }
 
     /// Records that a target has responded, which shows that the network path to it works. A
@@ -129,26 +100,23 @@ impl Verdicts {
         }
 
         let active = &mut cx.active[probed.slot.index()];
-        self.note_how_target_responds(active, probed);
-        if let Some(route) = route {
-            self.uplink.responded(probed.slot, route, active.last_start);
-        }
-    }
-
-    /// Remembers how a target responds, so that this node does not suspect its own network
-    /// needlessly later.
-    fn note_how_target_responds(&self, active: &mut ActiveCheck, probed: &Probed) {
-        // For a target that is known to be slow, a slow check is no reason to test the network.
-        let is_slow = probed
-            .latency
-            .is_some_and(|latency| latency > RETRANSMISSION);
-        if is_slow {
+        if probed.latency.is_some_and(|took| took > RETRANSMISSION) {
             active.was_slow = true;
         }
 
-        // A target that responds while the hosts used for tests are silent does not depend on them.
-        let are_test_hosts_silent = self.uplink.seems_silent(active.path);
-        count_response_in_silence(active, are_test_hosts_silent);
+        // A few responses in a row while the path's witnesses are silent show that the target does
+        // not depend on them. Count at most one per half `RECHECK`, or a frequently checked target
+        // would seem independent before the witnesses have even been tried again.
+        let period_of = |Time(at)| at / micros(RECHECK / 2);
+        if !self.uplink.seems_silent(active.path) {
+            active.responses_in_silence = 0;
+        } else if period_of(active.last_start) != period_of(active.previous_start()) {
+            active.responses_in_silence = active.responses_in_silence.saturating_add(1);
+        }
+
+        if let Some(route) = route {
+            self.uplink.responded(probed.slot, route, active.last_start);
+        }
     }
 
     /// Passes the result of an unscheduled probe to the monitor of this node's network (`uplink`).
@@ -224,19 +192,16 @@ impl Verdicts {
     fn deciding_path(&self, cx: &Context<'_>, slot: Slot) -> Option<&Path> {
         let own = self.uplink.get(cx.active[slot.index()].path);
         let lacked_uplink = self.yields.cause(slot).is_some_and(Cause::is_lost_path);
-        self.first_cut_path(own).filter(|_| lacked_uplink).or(own)
-    }
-
-    /// The first path that does not seem to work, among `own` and this node's paths to the outside.
-    fn first_cut_path<'a>(&'a self, own: Option<&'a Path>) -> Option<&'a Path> {
         let mut paths = own.into_iter().chain(self.uplink.outermost());
-        paths.find(|path| path.is_cut())
+        paths.find(|path| lacked_uplink && path.is_cut()).or(own)
     }
 
     /// Runs the monitor of this node's own network (`uplink`): requests the tests that are due for
     /// slow checks, runs the monitor's timers, and acts on each of its outputs.
     pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
-        self.test_for_slow_checks(cx);
+        while let Some(slot) = self.evidence.take_slow_check(cx) {
+            self.request_test(cx.now, cx.active[slot.index()].path);
+        }
         if self.uplink.deadline().is_some_and(|due| due <= cx.now) {
             self.uplink.handle(cx.now, uplink::Input::Tick);
         }
@@ -247,29 +212,28 @@ impl Verdicts {
                     self.contact_witness(cx, contact, address)
                 }
                 uplink::Output::TestFinished => self.reevaluate_unproven(cx),
-                // A network path has stopped working (`true`), or works again (`false`).
-                uplink::Output::Cut(true) => self.path_lost(cx),
-                uplink::Output::Cut(false) => self.path_returned(cx),
-                uplink::Output::Paths(paths) => self.report_paths(cx.now, paths),
+                uplink::Output::Cut(true) => {
+                    self.review_gaps_of_empty_zones(cx);
+                    // The checks will prove inconclusive, so that this node yields the targets.
+                    if cx.has_live_peer() {
+                        self.effects.push_back(Effect::CheckFailing);
+                    }
+                }
+                uplink::Output::Cut(false) => {
+                    self.review_gaps_of_empty_zones(cx);
+                    self.yields.shorten_after_loss(cx.now);
+                    self.recheck_inconclusive(cx);
+                }
+                uplink::Output::Paths(paths) => {
+                    let changes = self.evidence.update_lost_paths(cx.now, &paths);
+                    self.effects.extend(changes);
+                    let states = paths.into_iter().map(|(name, at)| (name, at.is_some()));
+                    self.effects.push_back(Effect::Paths(states.collect()));
+                }
                 // The sinks that this node cannot reach, and leaves to other nodes to notify.
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),
             }
         }
-    }
-
-    /// Handles the loss of a path. If a peer could take them over, the failing targets are checked at once,
-    /// so that their checks prove inconclusive and this node yields them.
-    fn path_lost(&mut self, cx: &Context<'_>) {
-        self.review_gaps_of_empty_zones(cx);
-        if cx.has_live_peer() {
-            self.effects.push_back(Effect::CheckFailing);
-        }
-    }
-
-    /// Handles the return of a path.
-    fn path_returned(&mut self, cx: &mut Context<'_>) {
-        self.review_gaps_of_empty_zones(cx);
-        self.uplink_returned(cx);
     }
 
     /// Has the gaps of the targets whose zones have no live node reviewed. The cause of such a gap
@@ -305,30 +269,5 @@ impl Verdicts {
                 }
             }
         }
-    }
-
-    /// Reports each path that was lost or is no longer lost, and then the state of all paths in use. `paths`
-    /// has the name of each path in use and, if it is lost, the time of the loss.
-    fn report_paths(&mut self, now: Time, paths: uplink::States) {
-        let lost_since: BTreeMap<Arc<str>, Time> = paths
-            .iter()
-            .filter_map(|(name, lost_at)| lost_at.map(|at| (Arc::clone(name), at)))
-            .collect();
-        let lost_now = lost_since.keys().cloned().collect();
-        let lost_before = std::mem::replace(&mut self.lost_paths, lost_now);
-
-        // The paths that are in only one of the two sets have just been lost or have just returned.
-        for name in lost_before.symmetric_difference(&self.lost_paths) {
-            let lost_at = lost_since.get(name).copied();
-            let is_lost = lost_at.is_some();
-            let changed_at = lost_at.unwrap_or(now);
-            self.effects
-                .push_back(Effect::PathChanged(changed_at, Arc::clone(name), is_lost));
-        }
-
-        let states = paths
-            .into_iter()
-            .map(|(name, lost_at)| (name, lost_at.is_some()));
-        self.effects.push_back(Effect::Paths(states.collect()));
     }
 }

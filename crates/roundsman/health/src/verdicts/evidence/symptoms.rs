@@ -13,10 +13,11 @@ use std::sync::Arc;
 use model::outcome::Probed;
 use model::{CheckResult, Connection, InconclusiveReason, PROMPT, Reason};
 
-use super::InconclusiveCause;
+use super::judge::InconclusiveCause;
 use crate::context::Context;
 use crate::uplink::{self, Path, PathId, Symptom};
 use crate::verdicts::Verdicts;
+use crate::verdicts::recovery::outage_elsewhere;
 
 const NO_ROUTE: &str = "only other nodes have a route to this network";
 const STALE_ADDRESS: &str = "the last known address responds, but the name does not resolve";
@@ -125,44 +126,36 @@ pub(super) fn is_timeout(result: CheckResult) -> bool {
 }
 
 impl Verdicts {
-    /// Returns why a pass must not end the target's outage, or `None` if the pass counts.
-    pub(super) fn inconclusive_cause_of_pass(
+    pub(super) fn inconclusive_cause(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
+        result: CheckResult,
     ) -> Option<InconclusiveCause> {
-        // The name did not resolve, so the probe fell back to the last known address. Users still
-        // cannot reach the target by its name.
-        if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() {
-            return Some(InconclusiveCause {
-                reason: InconclusiveReason::NameServer,
-                detail: STALE_ADDRESS.into(),
-            });
-        }
+        let slot = probed.slot;
+        let detail = match result {
+            // The probe fell back to the last known address. That must not end an outage, because
+            // users still cannot reach the target by its name.
+            CheckResult::Passed if probed.transit.is_address_stale && cx.row(slot).is_outage() => {
+                return Some(InconclusiveCause {
+                    reason: InconclusiveReason::NameServer,
+                    detail: STALE_ADDRESS.into(),
+                });
+            }
+            CheckResult::Passed => outage_elsewhere(cx, &self.yields, slot)?,
+            CheckResult::Failed(reason) if failed_at_proxy(probed) => {
+                describe_proxy_failure(probed, reason)?
+            }
+            CheckResult::Failed(reason) => {
+                let path = self.uplink.get(cx.active[slot.index()].path);
+                let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
+                has_no_route.then(|| NO_ROUTE.into())?
+            }
+            CheckResult::Inconclusive(_) => return None,
+        };
 
-        // A target may fail only from other nodes, such as those on another continent.
-        let detail = self.outage_elsewhere(cx, probed.slot);
-        detail.map(InconclusiveCause::node_cannot_check)
-    }
-
-    /// Returns why a failure is inconclusive without any test of its path: the proxy has failed, or
-    /// this node has no route to the target. Returns `None` otherwise.
-    pub(super) fn inconclusive_cause_of_failure(
-        &self,
-        cx: &Context<'_>,
-        probed: &Probed,
-        reason: Reason,
-    ) -> Option<InconclusiveCause> {
-        if failed_at_proxy(probed) {
-            return describe_proxy_failure(probed, reason)
-                .map(InconclusiveCause::node_cannot_check);
-        }
-
-        // A *foreign* path works for peers but has never worked for this node, as with the private
-        // network of another site. A timeout on such a path says nothing about the target.
-        let path_id = cx.active[probed.slot.index()].path;
-        let path = self.uplink.get(path_id);
-        let has_no_route = reason.is_timeout() && path.is_some_and(Path::is_foreign);
-        has_no_route.then(|| InconclusiveCause::node_cannot_check(NO_ROUTE.into()))
+        // This node cannot judge the target, but another node may be able to.
+        let reason = InconclusiveReason::Unable;
+        Some(InconclusiveCause { reason, detail })
     }
 }

@@ -22,11 +22,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Time};
+use base::{NodeId, Slot, Time};
 use model::{CheckResult, Reason, Zones};
 
 use crate::cluster::VoteReply;
-use crate::timing::TICK;
 
 /// The maximum number of open rounds. At this limit, a target must wait for its next failure to open a round.
 const VOTE_ROUNDS_MAX: usize = 100_000;
@@ -116,7 +115,7 @@ pub(crate) struct VoteRounds {
     /// quorum. Each element is (time of the first failure, round id).
     awaiting_quorum: BTreeMap<Option<Zones>, BTreeSet<(Time, u64)>>,
     /// Votes received during the current input, including those for rounds that have ended.
-    pub(crate) received: Vec<(NodeId, VoteReply)>,
+    received: Vec<(NodeId, VoteReply)>,
     last_id: u64,
 }
 
@@ -217,6 +216,10 @@ impl VoteRounds {
         vote_round.raise_reported_members(&reply);
 
         self.changed.insert(reply.vote_round);
+    }
+
+    pub(crate) fn take_received(&mut self) -> Vec<(NodeId, VoteReply)> {
+        std::mem::take(&mut self.received)
     }
 
     /// Returns the rounds that can be decided now, oldest first, each with its decision. A decided
@@ -489,11 +492,6 @@ impl VoteRound {
             None
         }
     }
-}
-
-/// How long a vote round waits for votes, given the `timeout` of the target's checks.
-pub(crate) fn vote_timeout(timeout: Duration) -> Duration {
-    timeout + TICK
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time};
 use model::InconclusiveReason;
 
-use super::{YieldReason, is_in_contact};
+use super::{YieldReason, Yields, is_in_contact};
 use crate::context::Context;
 use crate::targets::Counters;
 use crate::timing::{REGISTRY_RETRY, REGISTRY_SPREAD, RETRY_AFTER};
@@ -24,6 +24,36 @@ fn next_registry_retry(now: Time, slot: Slot) -> Time {
     let period = now.since(Time(0)).as_secs() / REGISTRY_RETRY.as_secs() + 1;
     let second = period * REGISTRY_RETRY.as_secs() + u64::from(slot.0) % REGISTRY_RETRY.as_secs();
     Time(0) + Duration::from_secs(second)
+}
+
+impl Yields {
+    /// Whether another node should try a target whose latest check here was inconclusive.
+    fn calls_for_yield(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        inconclusive: InconclusiveReason,
+    ) -> bool {
+        let lasted = self.inconclusive_for(cx.now, slot);
+        match inconclusive {
+            // The cause lies in this node's settings or network, so another node may succeed.
+            InconclusiveReason::Unable
+            | InconclusiveReason::Denied
+            | InconclusiveReason::NameServer
+            | InconclusiveReason::NothingAnswers => true,
+            // The next node would only send the same requests.
+            InconclusiveReason::RegistryQueued => false,
+            InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
+                // Only the first owner waits for the registry. If every owner waited, the first
+                // yield would expire before the last owner gave up, and the target would circulate
+                // for ever.
+                let has_any_node_given_up = self.is_yielded(cx.row(slot).name());
+                has_any_node_given_up || lasted >= registry_wait(slot)
+            }
+            // Any other cause may be brief, so wait for one retry.
+            _ => lasted >= RETRY_AFTER,
+        }
+    }
 }
 
 impl Verdicts {
@@ -41,44 +71,27 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         active.confirms_status = false;
 
-        // The lost network may have caused the preceding failures too, so forget them.
-        let is_network_lost = reason == InconclusiveReason::NothingAnswers;
-        if is_network_lost && active.has_failures() {
-            self.discard_streak(cx, slot);
+        // The lost network may have caused the preceding failures too, so forget them. Peers that hold
+        // a copy of the streak are not informed, unless it has been saved to disk. So they usually
+        // keep it, and the next owner's check shows whether the failures were real.
+        if reason == InconclusiveReason::NothingAnswers && active.has_failures() {
+            active.counters = Counters::new(active.counters.state);
+            self.effects.push_back(Effect::CountersReset(slot));
+            self.voting.close(slot);
         }
 
-        if reason.is_about_registry() {
-            self.schedule_registry_retry(cx, slot);
-        }
-        let first_inconclusive_at = self.record_inconclusive(cx, slot, gap_cause);
-        let inconclusive_for = cx.now.since(first_inconclusive_at);
-
-        // A yield is useless while no peer would learn of it.
-        if self.calls_for_yield(cx, slot, reason, inconclusive_for) && is_in_contact(cx) {
-            self.yield_target(cx, slot, YieldReason::CannotProbe);
-        }
-    }
-
-    /// Forgets this node's failures of a target and any vote on them, because the loss of its
-    /// network may have caused them.
-    ///
-    /// Peers that hold a copy of the streak are not informed, unless it has been saved to disk. So they
-    /// usually keep it, and the next owner's check shows whether the failures were real.
-    fn discard_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let active = &mut cx.active[slot.index()];
-        active.counters = Counters::new(active.counters.state);
-        self.effects.push_back(Effect::CountersReset(slot));
-        self.vote_rounds.close(slot);
-    }
-
-    /// Schedules another request to a domain's registry, if the target's interval is longer than
-    /// `REGISTRY_RETRY`.
-    fn schedule_registry_retry(&mut self, cx: &Context<'_>, slot: Slot) {
         // Compare whole seconds, because the retries are scheduled in whole seconds.
-        let interval = cx.active[slot.index()].interval;
-        if interval.as_secs() > REGISTRY_RETRY.as_secs() {
+        if reason.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY.as_secs() {
             self.yields
                 .retry_at(next_registry_retry(cx.now, slot), slot);
+        }
+        if self.yields.record_inconclusive(cx, slot, gap_cause) {
+            self.effects.push_back(Effect::GapChanged(slot));
+        }
+
+        // A yield is useless while no peer would learn of it.
+        if self.yields.calls_for_yield(cx, slot, reason) && is_in_contact(cx) {
+            self.yields.yield_target(cx, slot, YieldReason::CannotProbe);
         }
     }
 
@@ -107,78 +120,55 @@ impl Verdicts {
         cause
     }
 
-    /// Records an inconclusive check. Returns the time of the first of the target's inconclusive
-    /// checks in a row.
-    fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, cause: Cause) -> Time {
-        let is_first_in_a_row = !self.yields.inconclusive.contains_key(&slot);
-        if is_first_in_a_row {
-            self.handle_first_inconclusive(cx, slot);
-        }
-
-        // A verdict that this node has reached as a standby no longer shows that it can check the
-        // target.
-        self.yields.standby_verdicts.remove(&slot);
-        self.yields.remember_inconclusive(cx.now, slot, cause)
-    }
-
-    /// Reports that a gap may begin, and schedules an early retry unless the next check is near.
-    fn handle_first_inconclusive(&mut self, cx: &Context<'_>, slot: Slot) {
-        self.effects.push_back(Effect::GapChanged(slot));
-        if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
-            self.yields.retry_at(cx.now + RETRY_AFTER, slot);
-        }
-    }
-
-    /// Whether another node should try a target whose checks here have been inconclusive for
-    /// `lasted`.
-    fn calls_for_yield(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        inconclusive: InconclusiveReason,
-        lasted: Duration,
-    ) -> bool {
-        match inconclusive {
-            // The cause lies in this node's settings or network, so another node may succeed.
-            InconclusiveReason::Unable
-            | InconclusiveReason::Denied
-            | InconclusiveReason::NameServer
-            | InconclusiveReason::NothingAnswers => true,
-            // The next node would only send the same requests.
-            InconclusiveReason::RegistryQueued => false,
-            InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
-                // Only the first owner waits for the registry. If every owner waited, the first
-                // yield would expire before the last owner gave up, and the target would circulate
-                // for ever.
-                let has_any_node_given_up = self.yields.is_yielded(cx.row(slot).name());
-                has_any_node_given_up || lasted >= registry_wait(slot)
-            }
-            // Any other cause may be brief, so wait for one retry.
-            _ => lasted >= RETRY_AFTER,
-        }
-    }
-
     /// Requests the retries that are due, expires chains of yields, and may probe one yielded
     /// target. Call it once a second.
     pub(in crate::verdicts) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
-        self.request_due_retries(cx.now);
-        self.expire_chains(cx.now);
+        while let Some(slot) = self.yields.take_due_retry(cx.now) {
+            self.effects.push_back(Effect::CheckSoon(slot));
+        }
+        let unchained = self.yields.expire_chains(cx.now);
+        self.effects.extend(unchained.map(Effect::GapChanged));
 
         // The uplink is *contradicted* if peers keep reaching targets that time out here. This node
         // may then have yielded all its targets, and no regular check would notice when its network
         // works again.
-        if self.uplink.is_contradicted() {
-            self.probe_next_yielded_target(cx);
+        if self.uplink.is_contradicted()
+            && let Some(slot) = cx.slot_of(self.yields.next_to_probe())
+            && cx.may_probe(slot)
+        {
+            self.probe_for_self(cx, slot);
         }
     }
 
-    /// Requests the extra checks whose time has come.
-    fn request_due_retries(&mut self, now: Time) {
-        while let Some(&(at, slot)) = self.yields.retries.first()
-            && at <= now
-        {
-            self.yields.retries.pop_first();
-            self.effects.push_back(Effect::CheckSoon(slot));
+    /// Ends a target's gap, because the target has a result again. Forgets its chain of yields and
+    /// its inconclusive checks, and takes it back if [`Yields::end_yield_if_able`] allows that.
+    pub(in crate::verdicts) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.yields.end_yield_if_able(cx, slot);
+
+        let had_chain = self.yields.end_chain(slot);
+        let was_inconclusive = self.yields.forget_inconclusive(slot);
+        if had_chain || was_inconclusive {
+            self.effects.push_back(Effect::GapChanged(slot));
+        }
+    }
+
+    /// After a reload of the config, which may have fixed the cause, takes back the targets that
+    /// this node could not probe and checks those without a result again. Yields for lost votes
+    /// stay.
+    pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
+        self.yields
+            .take_back_where(cx, |own| own.why != YieldReason::Outvoted);
+        self.recheck_inconclusive(cx);
+    }
+
+    /// Has the gap of each target without a result reviewed, and checks the target soon if its interval is
+    /// long.
+    pub(in crate::verdicts) fn recheck_inconclusive(&mut self, cx: &mut Context<'_>) {
+        for slot in self.yields.inconclusive_targets() {
+            self.effects.push_back(Effect::GapChanged(slot));
+            if cx.active[slot.index()].interval > RETRY_AFTER {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
         }
     }
 }

@@ -10,38 +10,13 @@ use std::sync::Arc;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time};
+use model::InconclusiveReason;
 
 use super::{Yield, YieldChain, YieldReason, Yields};
+use crate::cluster::unable_key;
 use crate::context::Context;
 use crate::timing::{PASS_ON_MAX, PASSED_OVER_FOR, YIELD_CHAIN_MAX};
 use crate::verdicts::cause::Cause;
-use crate::verdicts::{Effect, Verdicts};
-
-impl Yields {
-    /// Records that `node` has yielded `target`, and returns whether that is new.
-    fn add_yielder(&mut self, target: &Arc<str>, node: &Arc<str>) -> bool {
-        let nodes = self.yielders.entry(Arc::clone(target)).or_default();
-        nodes.insert(Arc::clone(node))
-    }
-
-    fn remove_yielder(&mut self, target: &str, node: &str) {
-        if let Some(nodes) = self.yielders.get_mut(target) {
-            nodes.remove(node);
-            if nodes.is_empty() {
-                self.yielders.remove(target);
-            }
-        }
-    }
-
-    /// Adopts a yield that the store has under this node's name, unless this node already knows it.
-    fn adopt_own_yield(&mut self, now: Time, target: &Arc<str>) {
-        let inherited = Yield {
-            until: now + PASSED_OVER_FOR,
-            why: YieldReason::Inherited,
-        };
-        self.own.entry(Arc::clone(target)).or_insert(inherited);
-    }
-}
 
 /// Encodes the cause of a yield for the store.
 /// `cause.without_result_for` is included only if this node `knows_gap_start`.
@@ -56,7 +31,7 @@ fn encode_cause(cause: &Cause, knows_gap_start: bool) -> Vec<u8> {
 }
 
 /// Decodes the cause of a yield, and its time without a result if [`encode_cause`] included that.
-pub(super) fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
+fn decode_cause(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     let mut r = Reader::new(bytes);
     let reason = model::alerting::AlertReason::of_stored_gap(r.text().ok()?);
     let detail = r.text().ok().filter(|text| !text.is_empty());
@@ -78,100 +53,127 @@ fn update_ownership(cx: &mut Context<'_>, slot: Slot, node: &Arc<str>, has_yield
     cx.cluster.own_target(cx.now, input);
 }
 
-impl Verdicts {
-    /// Applies a change in the store: `node` has yielded `target`, or has taken it back. `key` is
-    /// the yield's key in the store. Updates the tables of yields, the target's [`YieldChain`] and
-    /// its owner.
-    pub(crate) fn yield_stored(
-        &mut self,
-        cx: &mut Context<'_>,
-        node: &Arc<str>,
-        target: &Arc<str>,
-        key: &[u8],
-    ) {
-        let is_added = cx.cluster.store.get(key).is_some();
-        if is_added {
-            self.yield_added(cx, node, target, key);
-        } else {
-            self.yield_removed(cx, node, target);
-        }
+/// Why the nodes that have yielded a target cannot probe it.
+pub(in crate::verdicts) fn cause_of_yields(cx: &Context<'_>, slot: Slot) -> Cause {
+    let name = cx.row(slot).name();
+    let mut nodes = cx.cluster.ownership.owners(slot);
+    let read = |node: &str| decode_cause(cx.cluster.store.get(&unable_key(node, name))?);
+    match nodes.find_map(|node| read(&node.name)) {
+        Some((cause, _)) => cause,
+        None => Cause::of(InconclusiveReason::Unable, None),
     }
+}
 
-    /// Records that `node` has given `target` up (*yielded* it), and has the target's owner chosen
-    /// again. `key` is the yield's key in the store.
-    fn yield_added(
+impl Yields {
+    /// Applies a change of the store's `key`: `node` has yielded `target`, or has taken it back.
+    /// Returns the target's slot if its gap may have begun or ended.
+    pub(in crate::verdicts) fn apply_stored(
         &mut self,
         cx: &mut Context<'_>,
         node: &Arc<str>,
         target: &Arc<str>,
         key: &[u8],
-    ) {
-        let is_new_yield = self.yields.add_yielder(target, node);
-        // A peer may have written the yield on this node's behalf.
-        if *node == cx.members().name {
-            self.yields.adopt_own_yield(cx.now, target);
+    ) -> Option<Slot> {
+        let has_yielded = cx.cluster.store.get(key).is_some();
+        let is_new = has_yielded && !self.has_yielded(node, target);
+        if has_yielded {
+            self.add_yielder(cx, node, target);
+        } else {
+            self.remove_yielder(cx, node, target);
         }
 
         // A yield can arrive before the target's definition. It is then applied when the target is
         // added.
-        let Some(slot) = cx.slot_of(target) else {
-            return;
+        let slot = cx.slot_of(target)?;
+
+        let has_chain_changed = if !has_yielded {
+            // The node probably has a result again, so the target is no longer being passed on.
+            self.end_chain(slot)
+        } else if is_new
+            && let Some((cause, lasted)) = cx.cluster.store.get(key).and_then(decode_cause)
+        {
+            // A stored cause means that the node got no results.
+            self.add_yield_to_chain(cx, slot, cause, lasted)
+        } else {
+            false
         };
 
-        // A stored cause means that the node got no results. Track how long the target is passed
-        // from owner to owner for that reason (a `YieldChain`).
-        if is_new_yield
-            && let Some((gap_cause, without_result_for)) =
-                cx.cluster.store.get(key).and_then(decode_cause)
-        {
-            self.add_yield_to_chain(cx, slot, gap_cause, without_result_for);
-        }
-
-        let has_yielded = true;
         update_ownership(cx, slot, node, has_yielded);
+        has_chain_changed.then_some(slot)
     }
 
-    /// Records that `node` has withdrawn its *yield*, the statement that it gives `target` up, and
-    /// has the target's owner chosen again.
-    fn yield_removed(&mut self, cx: &mut Context<'_>, node: &Arc<str>, target: &Arc<str>) {
-        self.yields.remove_yielder(target, node);
+    fn add_yielder(&mut self, cx: &Context<'_>, node: &Arc<str>, target: &Arc<str>) {
+        let nodes = self.yielders.entry(Arc::clone(target)).or_default();
+        nodes.insert(Arc::clone(node));
+
+        // A peer may have written the yield on this node's behalf.
+        if *node == cx.members().name {
+            self.own.entry(Arc::clone(target)).or_insert(Yield {
+                until: cx.now + PASSED_OVER_FOR,
+                why: YieldReason::Inherited,
+            });
+        }
+    }
+
+    fn remove_yielder(&mut self, cx: &Context<'_>, node: &Arc<str>, target: &str) {
+        if let Some(nodes) = self.yielders.get_mut(target) {
+            nodes.remove(node);
+            if nodes.is_empty() {
+                self.yielders.remove(target);
+            }
+        }
+
         // A peer may have deleted this node's yield.
         if *node == cx.members().name {
-            self.yields.own.remove(target);
+            self.own.remove(target);
         }
-
-        let Some(slot) = cx.slot_of(target) else {
-            return;
-        };
-
-        // The node probably has a result again, so the target is no longer being passed on.
-        let had_chain = self.yields.end_chain(slot);
-        if had_chain {
-            self.effects.push_back(Effect::GapChanged(slot));
-        }
-
-        let has_yielded = false;
-        update_ownership(cx, slot, node, has_yielded);
     }
 
-    /// Notes that one more owner has given up on a target for lack of a result. If owners keep
-    /// passing the target on (a [`YieldChain`]) for too long, it counts as unchecked: it has a gap.
+    /// Restores the yields of a member that has returned, which `ownership` dropped when it left.
     ///
-    /// `without_result_for` is how long that owner had no result, or `None` if it never had one.
+    /// Returns the targets that this node has yielded and the member now owns. This node may still
+    /// be checking those because no other node could, and must decide its role again.
+    pub(in crate::verdicts) fn member_returned(
+        &self,
+        cx: &mut Context<'_>,
+        name: &Arc<str>,
+    ) -> Vec<Slot> {
+        let slots = Vec::from_iter(self.targets(name).filter_map(|target| cx.slot_of(target)));
+        for slot in slots {
+            update_ownership(cx, slot, name, true);
+        }
+
+        let yielded_here = self.own.keys().filter_map(|target| cx.slot_of(target));
+        yielded_here
+            .filter(|slot| cx.cluster.ownership.is_owner(*slot, name))
+            .collect()
+    }
+
+    /// Forgets the chains that no further yield has continued in time, and returns their targets.
+    pub(super) fn expire_chains(&mut self, now: Time) -> impl Iterator<Item = Slot> {
+        let expired = self
+            .chains
+            .extract_if(.., move |_, chain| chain.expires_at <= now);
+        expired.map(|(slot, _)| slot)
+    }
+
+    /// Notes that one more owner has yielded a target for lack of a result, and returns whether the
+    /// target has a [`YieldChain`]. `without_result_for` is how long that owner had no result, or
+    /// `None` if it never had one.
     fn add_yield_to_chain(
         &mut self,
         cx: &Context<'_>,
         slot: Slot,
         cause: Cause,
         without_result_for: Option<Duration>,
-    ) {
+    ) -> bool {
         let now = cx.now;
-        let chain = match self.yields.chains.entry(slot) {
+        let chain = match self.chains.entry(slot) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
                 // Only an owner that knows when the results stopped can begin a chain of yields.
                 let Some(without_result_for) = without_result_for else {
-                    return;
+                    return false;
                 };
                 entry.insert(YieldChain {
                     began: now,
@@ -192,45 +194,13 @@ impl Verdicts {
         // Report a gap only after clearly more time than an ordinary outage takes to detect.
         let time_to_detect_outage = definition.interval * u32::from(definition.rule.fall - 1);
         chain.is_gap = chain.without_result_for(now) > time_to_detect_outage + YIELD_CHAIN_MAX;
-        self.effects.push_back(Effect::GapChanged(slot));
-    }
-
-    /// Handles the return of the member `name`, for the targets that the member or this node has
-    /// given up (*yielded*).
-    pub(crate) fn member_returned(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
-        // Restore the member's yields, which `ownership` dropped when the member left.
-        let yielded_by_member = self.yields.targets(name);
-        let slots = Vec::from_iter(yielded_by_member.filter_map(|target| cx.slot_of(target)));
-        for slot in slots {
-            let has_yielded = true;
-            update_ownership(cx, slot, name, has_yielded);
-        }
-
-        // This node may still be checking a yielded target because no other node could. If the
-        // member now owns that target, decide this node's role again.
-        let yielded_here = self.yields.own.keys();
-        for slot in yielded_here.filter_map(|target| cx.slot_of(target)) {
-            if cx.cluster.ownership.is_owner(slot, name) {
-                self.effects.push_back(Effect::RoleChanged(slot));
-            }
-        }
-    }
-
-    /// Forgets the [`YieldChain`]s that no further yield has continued in time, which may end their
-    /// targets' gaps.
-    pub(super) fn expire_chains(&mut self, now: Time) {
-        let expired = self
-            .yields
-            .chains
-            .extract_if(.., |_, chain| chain.expires_at <= now);
-        self.effects
-            .extend(expired.map(|(slot, _)| Effect::GapChanged(slot)));
+        true
     }
 
     /// The stored value of a yield: the cause of the target's inconclusive checks, or nothing if
     /// there were none, as when this node was outvoted.
     pub(super) fn encoded_gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Vec<u8> {
-        let Some(cause) = self.yields.cause(slot) else {
+        let Some(cause) = self.cause(slot) else {
             return Vec::new();
         };
         // The peers date the gap by how long this node has been without a result. It knows that
