@@ -1,25 +1,9 @@
-//! The component that decides which targets this node checks, and when each check starts.
+//! Decides which targets this node checks, and when each check starts.
 //!
-//! For each target, the node may have a *role*, such as owner (`roles.rs`). If it does, the target
-//! has due times (`due_times.rs`), at which its checks start or queue (`checks.rs`, `pace.rs`). A
-//! failing target may also be checked between its due times (`extra_checks.rs`). A new owner makes
-//! up for a missed check (`unchecked_period.rs`) and continues the streak (`streaks.rs`). Start
-//! reading at [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes
-//! a [`Context`].
-//!
-//! - A *slot* is a target's index on this node. Its *row* holds its definition and its status. Its
-//!   [`ActiveCheck`] holds its counters, and exists only while this node has a role for it.
-//! - A *turn* is the handling of one input. A *tick* is the input that the node gets at its
-//!   deadline. Bulk work is split into *slices*, one per turn, so that checks and packets are
-//!   served in between.
-//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
-//!   Changed streaks are *flushed*: saved to disk and sent to the *standbys*, the nodes that would
-//!   take the target over.
-//! - A *handover* is the time in which a former owner keeps checking a target that has moved.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval. The
-//!   owner derives it from *rounds*, each of which waits for a check of every target. Every node
-//!   keeps a *checksum* of each owner's targets, to tell which targets a watermark covers
-//!   (`watermarks.rs`).
+//! If the node has a [`Role`] for a target (`roles.rs`), the target has due times (`due_times.rs`),
+//! at which its checks start or queue (`checks.rs`, `pace.rs`). Start reading at
+//! [`Scheduler::next_check`], and drain [`Scheduler::poll`] after every call that takes a
+//! [`Context`].
 
 mod changes;
 mod checks;
@@ -100,11 +84,9 @@ pub(crate) enum Effect {
     Stopped(Slot),
 }
 
-/// Decides which targets this node checks, and when each check starts.
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
     due_times: Schedule,
-    /// The rate and concurrency limits, and the queues of the checks that wait for them.
     pace: Pace,
     /// Whether the current input may start due checks. A busy node lets due checks wait briefly,
     /// and starts them as a *group* to save CPU time. If every input started due checks, each
@@ -128,7 +110,6 @@ pub(crate) struct Scheduler {
     role_reviews: VecDeque<RoleReview>,
     /// The search for the owned targets that keep a watermark from advancing.
     hanging: Scan<HangingSearch>,
-    /// Computes the substitute watermarks that are published while the regular ones lag.
     progress: Progress,
     /// The most targets that one turn may process (`slice`), and the most that it may scan (`scan_max`).
     slice: usize,
@@ -219,13 +200,11 @@ impl Scheduler {
         let slot = row.slot;
         let role = cx.active[slot.index()].role;
 
-        // Stop tracking whether the target's status is fresh.
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
         remove_from_checksum(cx, row);
 
-        // Stop checking the target.
         self.delete_saved_streak(row.name());
         if role != Role::None {
             self.unschedule(slot, &row.scheduled());
@@ -269,15 +248,13 @@ impl Scheduler {
         row: &Row,
         active: &ActiveCheck,
     ) -> Explanation {
-        let is_checked_here = active.is_live;
-        if !is_checked_here {
+        if !active.is_live {
             return Explanation {
                 state: row.state(),
                 ..Explanation::default()
             };
         }
 
-        // The phase is the offset of the target's due times within its interval.
         let phase = phase(row.name(), row.probe_tag(), active.interval);
         let next = next_due(clock.node(now), active.interval, phase);
         let next_check = self

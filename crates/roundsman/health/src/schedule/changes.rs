@@ -1,18 +1,4 @@
 //! Adapts a target's counters and watermarks when its definition or its stored status changes.
-//!
-//! For example, an operator corrects the URL of a target that has failed twice. Those two failures
-//! must not count against the new URL, nor may the result of a probe that is still running.
-//!
-//! - A target's *row* holds its definition and its status. Its *counters* hold its state and its
-//!   *streak*, the consecutive results that have not changed the status yet.
-//! - A *ticket* numbers a target's checks. A result counts only if it has the current ticket.
-//! - An *early check* runs ahead of the schedule. A target whose `was_checked` is false gets one
-//!   when it is added to the schedule, unless its interval is very short.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval.
-//!   Other nodes show the statuses that it *covers* as fresh.
-//! - Every node keeps a *checksum* of each owner's targets, and counts the changes of all checksums
-//!   in an *epoch*. A watermark does not cover a target whose `Owned::epoch` is higher than its
-//!   own.
 
 use base::{Origin, Slot};
 use model::{Definition, State};
@@ -63,8 +49,7 @@ impl Writer {
             return Self::OtherNode;
         }
 
-        let is_present_process = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
-        if is_present_process {
+        if cx.freshness.writes_as(cx.cluster, &entry.by, origin) {
             Self::Owner
         } else {
             Self::OwnerBeforeRestart
@@ -72,53 +57,11 @@ impl Writer {
     }
 }
 
-/// Whether a target's earlier results say nothing about its new definition.
-///
-/// A change during the boot does not count, because it may be only apparent. For example, the
-/// config file's definition replaces the API's again, as it did before the restart.
-fn are_earlier_results_obsolete(cx: &Context<'_>, change: CheckChange) -> bool {
-    change == CheckChange::Changed && !cx.is_booting
-}
-
 /// Restarts the counters from `state`, and ensures that a running probe's result is dropped.
 fn discard_streak_and_running_probe(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
     renew_ticket(active);
     active.in_flight = false;
-}
-
-/// Adapts a target's counters to a pause that begins, lasts or ends with `new_row`. `cx` must still
-/// have the old row. A row is paused if its definition says so, or if an operator has paused it.
-fn adapt_counters_to_pause(cx: &mut Context<'_>, verdicts: &Verdicts, new_row: &Row) {
-    let slot = new_row.slot;
-    let old_row = cx.row(slot);
-    let active = &mut cx.active[slot.index()];
-    if new_row.is_paused() {
-        // Drop the result of any running probe, because no watermark covers a paused target. The
-        // `Paused` state in the counters also stops a queued check from starting.
-        discard_streak_and_running_probe(active, State::Paused);
-    } else if old_row.is_paused() {
-        resume(active, verdicts, new_row);
-    }
-}
-
-/// Adapts a target's counters to the end of its pause.
-fn resume(active: &mut ActiveCheck, verdicts: &Verdicts, new_row: &Row) {
-    // The target would otherwise be `unknown` until its next due time.
-    request_early_check(active);
-
-    // The counters must leave `Paused`. `status_stored` sees to that when the next status reaches
-    // the disk. After a pause too short to change the status, none is on its way, so do it here.
-    let is_status_on_its_way = verdicts.is_writing(new_row.slot);
-    if !is_status_on_its_way {
-        active.counters = Counters::new(new_row.state());
-    }
-}
-
-/// Marks a target as unchecked, so that it gets an early check when it is next added to the
-/// schedule, unless its interval is very short.
-const fn request_early_check(active: &mut ActiveCheck) {
-    active.was_checked = false;
 }
 
 impl Scheduler {
@@ -143,11 +86,31 @@ impl Scheduler {
         // Do not make up for a check that became due on the old schedule while a probe was running.
         active.is_check_owed = false;
 
-        if are_earlier_results_obsolete(cx, change) {
-            self.forget_results_of_old_check(cx, slot);
+        // Two failures of a mistyped URL must not count against the corrected one. A change during the
+        // boot may be only apparent, as when the config file's definition replaces the API's again.
+        if change == CheckChange::Changed && !cx.is_booting {
+            discard_streak_and_running_probe(active, active.counters.state);
+            // An early check shows the operator soon whether the change works.
+            active.was_checked = false;
+            // Warnings about the target treat the next result as its first.
+            active.had_result = false;
+            // Flush the empty streak, so that a crash does not bring back the old one from disk.
+            self.streak_changed(cx, slot);
         }
 
-        adapt_counters_to_pause(cx, verdicts, row);
+        let old_row = cx.row(slot);
+        let active = &mut cx.active[slot.index()];
+        if row.is_paused() {
+            // No watermark covers a paused target. `Paused` also stops a queued check from starting.
+            discard_streak_and_running_probe(active, State::Paused);
+        } else if old_row.is_paused() {
+            // Without an early check, the target would be `unknown` until its next due time.
+            active.was_checked = false;
+            // The counters leave `Paused` in `status_stored`, but a very short pause writes no status.
+            if !verdicts.is_writing(slot) {
+                active.counters = Counters::new(row.state());
+            }
+        }
 
         // A pending retry must follow the new timing, or it could hold back all checks for as long
         // as the old interval.
@@ -155,33 +118,17 @@ impl Scheduler {
             self.retry_after_result(cx, slot);
         }
 
-        let is_checked_here = cx.active[slot.index()].role != Role::None;
-        if is_checked_here {
+        if cx.active[slot.index()].role != Role::None {
             self.schedule(slot, &row.scheduled());
         }
     }
 
-    /// Discards a target's streak and any running probe's result, which say nothing about its new
-    /// check. Requests an early check, so that the operator sees soon whether the change works.
-    fn forget_results_of_old_check(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let active = &mut cx.active[slot.index()];
-        discard_streak_and_running_probe(active, active.counters.state);
-        request_early_check(active);
-        // Warnings about the target treat the next result as its first.
-        active.had_result = false;
-        // Have the empty streak flushed, so that a crash does not bring back the old one from disk.
-        self.streak_changed(cx, slot);
-    }
-
-    /// Handles a status that has reached the disk, which another node may have written. Resets the
-    /// counters if the status has a different state. A target's first status also cancels its early
-    /// check.
+    /// Handles a status that has reached the disk, which another node may have written.
     pub(crate) fn status_stored(&mut self, cx: &mut Context<'_>, slot: Slot, stored: StoredStatus) {
         let active = &mut cx.active[slot.index()];
 
         // If this node has already written a newer status, the counters belong to the newer one.
-        let are_counters_outdated = stored.state != active.counters.state && !stored.is_superseded;
-        if are_counters_outdated {
+        if stored.state != active.counters.state && !stored.is_superseded {
             active.counters = Counters::new(stored.state);
             // The last check was about the old state, so it does not confirm the new status.
             active.confirms_status = false;
@@ -198,8 +145,8 @@ impl Scheduler {
     /// status, and returns whether that is the case. Always updates the checksum of the owner's
     /// targets. `origin` identifies the process that wrote the status.
     ///
-    /// For example, node B writes `down` for a shop that node A owns. A's watermarks, its reports
-    /// of earlier checks, do not confirm that status.
+    /// For example, node B writes `down` for a shop that node A owns. A's watermarks do not confirm
+    /// that.
     pub(crate) fn exclude_from_watermarks(
         &mut self,
         cx: &mut Context<'_>,
@@ -212,10 +159,7 @@ impl Scheduler {
         let new_epoch = update_checksum(cx, slot, owned);
         let writer = Writer::of(cx, entry, origin, owner_index);
 
-        if Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
-            return false;
-        }
-        if writer == Writer::Owner {
+        if writer == Writer::Owner || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
             return false;
         }
 

@@ -4,30 +4,16 @@
 //! this process must not end in a burst of checks. A check therefore starts at its due time, waits
 //! in a queue, or is skipped. This code runs for every check, so it takes single fields instead of
 //! a [`Context`].
-//!
-//! - A *slot* is a target's index on this node, and its [`ActiveCheck`] is the state of its checks.
-//!   Its `role` says why this node checks it, and is `Role::None` if it does not.
-//! - A target's *due times* are one interval apart. Its *phase* is their offset within the
-//!   interval.
-//! - A busy node lets due checks wait for a few milliseconds, and starts them as a *group*.
-//! - `self.pace` applies the rate and concurrency limits. It has three queues, in order of
-//!   priority: *due* checks that the limits have held back, checks to *catch up* on, such as those
-//!   that a previous owner missed, and *early* checks, such as a new target's first one. Checks
-//!   from the last two are outside the schedule.
-//! - A check is *owed* if it became due while the target's previous check was running.
-//! - A *ticket* numbers a target's checks. A result counts only if it has the current ticket.
-//! - A skipped check is counted in `self.totals` for the metrics. If it suggests that the node
-//!   lacks capacity, it is also counted in `self.overload`, which raises a warning.
 
-use base::{Duration, Slot, Time};
+use base::{Slot, Time};
 use model::outcome::Probed;
 use model::{Check, Definition, State};
 
 use super::due_times::{Next, next_due, phase};
 use super::pace::Released;
-use super::{Load, ScheduleChange, Scheduler, Timing};
+use super::{Load, ScheduleChange, Scheduler};
 use crate::context::Context;
-use crate::targets::{ActiveCheck, ActiveChecks, Role, Row};
+use crate::targets::{ActiveCheck, ActiveChecks, Role};
 use crate::timing::{FIRST_CHECK_AFTER, NodeClock, NodeTime, RECHECK, SKIP_COSTS_MAX, TOO_LATE};
 use crate::verdicts::Verdicts;
 
@@ -49,15 +35,6 @@ fn is_just_checked(now: Time, active: &ActiveCheck, jumped_at: Time) -> bool {
     let age = now.since(last_start);
     let has_clock_jumped_since = last_start <= jumped_at;
     age < active.interval / 2 && (age < RECHECK || has_clock_jumped_since)
-}
-
-/// Drops each addition to the schedule that a later removal undoes, and sorts `removals`.
-///
-/// Removals are applied before additions, so a target that was added and then removed would
-/// otherwise stay scheduled.
-fn drop_undone_additions(additions: &mut Vec<ScheduleChange>, removals: &mut [ScheduleChange]) {
-    removals.sort_unstable();
-    additions.retain(|addition| !is_undone(addition, removals));
 }
 
 /// Whether one of the sorted `removals` undoes an addition to the schedule, which means that it has the same
@@ -90,28 +67,6 @@ fn dequeue(active: &mut ActiveCheck, is_from_due_queue: bool) -> bool {
     is_checked_here && !was_cancelled && !is_paused
 }
 
-/// Records the start of a check. If the previous check has confirmed the status, the age of that
-/// confirmation is measured from `last_start`. An expired one is therefore dropped first, or it
-/// would look recent again.
-fn set_last_start(active: &mut ActiveCheck, now: Time) {
-    let has_recent_confirmation = active.has_recent_result(now);
-    active.confirms_status = has_recent_confirmation;
-    active.last_start = now;
-}
-
-/// A target's most recent due time, which is one interval before its next.
-fn last_due_time(now: Time, clock: &NodeClock, row: &Row, interval: Duration) -> Time {
-    let phase = phase(row.name(), row.probe_tag(), interval);
-    let next = next_due(clock.node(now), interval, phase);
-    clock.time(next) - interval
-}
-
-fn timing(slot: Slot, definition: &Definition) -> Timing {
-    let interval = definition.interval;
-    let phase = phase(&definition.name, definition.probe.tag(), interval);
-    (slot, interval, phase)
-}
-
 impl Scheduler {
     pub(crate) fn clock_jumped(&mut self, now: Time, clock: &NodeClock) {
         self.clock_jumped_at = now;
@@ -139,8 +94,10 @@ impl Scheduler {
     }
 
     fn next_change(&self, slot: Slot, definition: &Definition) -> ScheduleChange {
+        let interval = definition.interval;
+        let phase = phase(&definition.name, definition.probe.tag(), interval);
         ScheduleChange {
-            timing: timing(slot, definition),
+            timing: (slot, interval, phase),
             sequence: self.removals.len() + self.additions.len(),
         }
     }
@@ -149,13 +106,17 @@ impl Scheduler {
     pub(crate) fn prepare(&mut self, now: Time, clock: &NodeClock, checks: &mut ActiveChecks) {
         if !self.removals.is_empty() || !self.additions.is_empty() {
             self.update_schedule(clock.node(now), checks);
-            self.queue_missed_checks(checks);
+
+            let mut missed = std::mem::take(&mut self.missed_due_times);
+            missed.sort_unstable();
+            for (_due, slot) in missed {
+                self.catch_up(checks, slot);
+            }
         }
         if self.is_stopping {
             return;
         }
 
-        // Due checks start in groups, which costs less CPU time than starting each on its own.
         self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
         self.skip_backlog_if_stalled(now, checks);
     }
@@ -168,8 +129,7 @@ impl Scheduler {
             active.is_queued = false;
             active.is_in_due_queue = false;
 
-            let is_interval_long = active.interval > SKIP_COSTS_MAX;
-            if is_interval_long {
+            if active.interval > SKIP_COSTS_MAX {
                 self.check_soon(checks, slot);
             } else {
                 self.totals.skipped += 1;
@@ -177,22 +137,15 @@ impl Scheduler {
         }
     }
 
-    /// Queues the checks that previous owners have missed, the oldest first.
-    fn queue_missed_checks(&mut self, checks: &mut ActiveChecks) {
-        let mut missed = std::mem::take(&mut self.missed_due_times);
-        missed.sort_unstable();
-        for (_due, slot) in missed {
-            self.catch_up(checks, slot);
-        }
-    }
-
-    /// Applies the removals and additions that the current input has collected. Queues an early
-    /// first check for each added target that has never been checked, unless its interval is so
-    /// short that the scheduled check comes soon anyway.
+    /// Applies the removals and additions that the current input has collected, and queues an early
+    /// first check of each new target.
     fn update_schedule(&mut self, now: NodeTime, checks: &mut ActiveChecks) {
         let mut removals = std::mem::take(&mut self.removals);
         let mut additions = std::mem::take(&mut self.additions);
-        drop_undone_additions(&mut additions, &mut removals);
+
+        // Removals are applied first, so a target that was added and then removed would stay scheduled.
+        removals.sort_unstable();
+        additions.retain(|addition| !is_undone(addition, &removals));
 
         for addition in &additions {
             let (slot, interval, _phase) = addition.timing;
@@ -224,7 +177,6 @@ impl Scheduler {
             return None;
         }
 
-        // Scheduled checks start in groups to save CPU time, so they wait until their group is due.
         if self.is_group_due
             && let Some(start) = self.next_scheduled_check(now, clock, checks, verdicts)
         {
@@ -258,7 +210,6 @@ impl Scheduler {
         None
     }
 
-    /// Starts the next check from the queues that is still wanted, if the limits allow.
     fn next_queued_check(
         &mut self,
         now: Time,
@@ -267,8 +218,7 @@ impl Scheduler {
     ) -> Option<Start> {
         while let Some(Released { slot, due }) = self.pace.release(now) {
             let active = &mut checks[slot.index()];
-            let is_from_due_queue = due.is_some();
-            let is_wanted = dequeue(active, is_from_due_queue);
+            let is_wanted = dequeue(active, due.is_some());
             let is_replaced = self.extra_checks.replaces_queued_check(now, slot, active);
             if is_wanted && !active.in_flight && !is_replaced {
                 // A check outside the schedule has no due time, and so is never late.
@@ -276,8 +226,7 @@ impl Scheduler {
             }
 
             // Drop the obsolete entry. Limit the drops per turn, so that other work is not delayed.
-            let may_drop_more = self.drop_budget.take();
-            if !may_drop_more {
+            if !self.drop_budget.take() {
                 break;
             }
         }
@@ -293,7 +242,13 @@ impl Scheduler {
         }
 
         if active.in_flight {
-            self.postpone_until_probe_ends(active);
+            // Checks must not overlap. This one counts as skipped unless `start_owed_check` makes it up.
+            active.is_check_owed = true;
+            self.totals.skipped += 1;
+            // The target may just be slow. Suspect overload only if the running probe started late.
+            if active.was_late {
+                self.overload.count_skipped();
+            }
             return false;
         }
 
@@ -325,18 +280,6 @@ impl Scheduler {
         true
     }
 
-    /// Marks a due check as owed, because the target's previous probe is still running and checks
-    /// must not overlap. The check counts as skipped unless [`Self::start_owed_check`] makes it up.
-    fn postpone_until_probe_ends(&mut self, active: &mut ActiveCheck) {
-        active.is_check_owed = true;
-        self.totals.skipped += 1;
-
-        // The target may just be slow. Suspect overload only if the running probe started late.
-        if active.was_late {
-            self.overload.count_skipped();
-        }
-    }
-
     /// Queues a due check that cannot start yet. A target has at most one entry in the due queue.
     fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
         // Mark the check as wanted, even if it was cancelled earlier.
@@ -357,8 +300,6 @@ impl Scheduler {
     }
 
     /// Starts a check that was `due`, regardless of the limits, and returns what the node must run.
-    /// For a probe, this issues a new ticket, marks the target as in flight, and counts the check
-    /// against the limits.
     pub(crate) fn start(
         &mut self,
         now: Time,
@@ -367,8 +308,6 @@ impl Scheduler {
         slot: Slot,
         due: Time,
     ) -> Start {
-        // A target that is checked from each zone has no probe of its own. Its check only combines
-        // the zones' results into an overall state.
         if verdicts.overalls().contains(slot) {
             return Start::Overall(slot);
         }
@@ -378,7 +317,9 @@ impl Scheduler {
         active.is_check_owed = false;
         active.was_checked = true;
         active.was_conclusive = false;
-        set_last_start(active, now);
+        // A confirmation's age is measured from `last_start`, so an expired one would look recent again.
+        active.confirms_status = active.has_recent_result(now);
+        active.last_start = now;
         active.was_late = self.is_too_late(now, due);
 
         self.extra_checks.check_started(slot);
@@ -432,40 +373,27 @@ impl Scheduler {
             .extra_checks
             .replaces_scheduled_check(now, slot, active)
         {
-            self.undo_skip();
+            self.totals.skipped -= 1;
             return None;
         }
 
         let row = cx.targets.rows().get(slot)?;
-        let due = last_due_time(now, cx.clock, row, active.interval);
+        let phase = phase(row.name(), row.probe_tag(), active.interval);
+        let next = next_due(cx.clock.node(now), active.interval, phase);
+        let due = cx.clock.time(next) - active.interval;
         if self.is_too_late(now, due) {
-            self.queue_late_check_if_useful(cx.active, slot, due);
+            // Check early instead, unless the previous check began late, which is a sign of overload.
+            let can_previous_stand_in = due.since(active.last_start) < RECHECK;
+            if !can_previous_stand_in && !active.was_late {
+                self.totals.skipped -= 1;
+                self.check_soon(cx.active, slot);
+            }
             return None;
         }
 
-        self.undo_skip();
+        self.totals.skipped -= 1;
         let is_admitted = self.admit(now, active, slot, due);
         is_admitted.then(|| self.start(now, active, verdicts, slot, due))
-    }
-
-    /// Queues an extra check in place of the one that was `due`. Does nothing if the previous
-    /// check began just before that time, or if it began late, which is a sign of overload.
-    fn queue_late_check_if_useful(&mut self, checks: &mut ActiveChecks, slot: Slot, due: Time) {
-        let active = &checks[slot.index()];
-        let can_previous_stand_in = due.since(active.last_start) < RECHECK;
-        let is_overloaded = active.was_late;
-        if can_previous_stand_in || is_overloaded {
-            return;
-        }
-
-        self.undo_skip();
-        self.check_soon(checks, slot);
-    }
-
-    /// Takes back the skip that [`Self::admit`] counted when a check became owed, because that
-    /// check gets another chance.
-    const fn undo_skip(&mut self) {
-        self.totals.skipped -= 1;
     }
 
     /// Checks a target ahead of its schedule, as soon as the rate limit allows.
@@ -511,6 +439,8 @@ impl Scheduler {
 
 #[cfg(test)]
 mod tests {
+    use base::Duration;
+
     use super::*;
     use crate::targets::testing::definition;
 

@@ -11,7 +11,6 @@ pub(super) struct Deadlines {
 }
 
 impl Deadlines {
-    /// Sets or replaces a slot's deadline.
     pub(super) fn insert(&mut self, slot: Slot, until: Time) {
         self.remove(slot);
         self.until.insert(slot, until);
@@ -31,7 +30,6 @@ impl Deadlines {
         Some(until)
     }
 
-    /// The earliest deadline.
     pub(super) fn first(&self) -> Option<Time> {
         self.due.first().map(|(until, _)| *until)
     }

@@ -2,18 +2,9 @@
 //! up.
 //!
 //! Suppose that a shop is checked every 10 s, and depends on a gateway that is checked every 5
-//! minutes. If the gateway fails, the shop would go down and cause an alert long before the gateway
-//! does. When the gateway's owner learns that the shop is failing, it therefore checks the gateway
-//! every 10 s too. It keeps doing so while the gateway is down. Otherwise a short failure would
+//! minutes. If the gateway fails, the shop would alert long before it does. The gateway's owner
+//! therefore checks it every 10 s too, also while it is down. Otherwise a short failure would
 //! become a long outage, which would suppress the shop's alerts.
-//!
-//! - The gateway is the *dependency*, and the shop is the *dependent*. A *slot* is the index of
-//!   either on this node.
-//! - A [`Request`] asks for *extra checks* of a dependency, which `extra_checks.rs` starts. Its
-//!   *pace* is the time between them.
-//! - A *streak* consists of the consecutive results that have not changed a target's status yet. A
-//!   streak of `fall` failures takes the target down.
-//! - A target has an *outage* if it is down, or if it fails but too few nodes could confirm that.
 
 use std::collections::BTreeMap;
 

@@ -1,18 +1,7 @@
-//! The due times of all targets.
+//! The due times of all targets, in microseconds on the [node clock](crate::timing::NodeClock).
 //!
-//! A target is due at `k·interval + phase`. Its *phase* is an offset that is derived from its name.
-//! With an interval of 10 s and a phase of 2 s, it is due at 2 s, 12 s, 22 s and so on, on every
-//! node. The times are microseconds on the *node clock*, which follows the wall clock and may jump
-//! with it.
-//!
-//! The targets of one interval form a [`Ring`], a circular list that is sorted by phase. Its
-//! *cursor* points at the next due target, and completes one *lap* per interval. The ring is read
-//! in order, whereas a timer heap would cost a cache miss per level. It is stored in *blocks*, so
-//! that an insertion moves only a few entries.
-//!
-//! A due time that is handled much too late, as after a stall, is skipped if the target's next one
-//! is near. `pace.rs` applies the concurrency and rate limits. A *slot* is a target's index on this
-//! node.
+//! A target is due at `k·interval + phase`, on every node. A due time that is handled much too
+//! late, as after a stall, is skipped if the target's next one is near.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,18 +30,18 @@ pub(super) struct Schedule {
     /// The next due time and the interval of each ring that has entries. The first element names
     /// the ring that is due first, which is cheaper than comparing many rings.
     order: BTreeSet<(NodeTime, u64)>,
-    /// The number of targets in all rings.
     targets: usize,
 }
 
-/// The targets of one interval, sorted by their offset (*phase*) within the interval.
+/// The targets of one interval, as a circular list that is sorted by [`phase`]. The cursor
+/// completes one *lap* per interval. A ring is read in order, whereas a timer heap would cost a
+/// cache miss per level. It is stored in blocks, so that an insertion moves only a few entries.
 #[derive(Debug)]
 struct Ring {
     interval: u64,
     /// The sorted entries. No block is empty.
     blocks: Vec<Vec<Entry>>,
     len: usize,
-    /// The next entry that is due.
     cursor: Place,
     /// Start of the interval in which the entry at the cursor is due.
     lap_start: u64,
@@ -68,11 +57,9 @@ struct Entry {
     slot: Slot,
 }
 
-/// Where an entry is in a [`Ring`].
 #[derive(Clone, Copy, Debug)]
 struct Place {
     block: usize,
-    /// The index within the block.
     index: usize,
 }
 
@@ -80,7 +67,6 @@ impl Place {
     const FIRST: Self = Self { block: 0, index: 0 };
 }
 
-/// A due check or a count of missed checks, as returned by [`Schedule::next`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// A target that is due, and its due time.
@@ -89,7 +75,8 @@ pub(super) enum Next {
     Missed(u64),
 }
 
-/// The offset of a target's checks within its interval, in microseconds.
+/// The offset of a target's checks within its interval, in microseconds. It is derived from the
+/// name.
 pub(crate) fn phase(name: &str, probe_tag: u64, interval: Duration) -> u64 {
     let phase = model::definition::phase(name, interval);
     match probe_tag {
@@ -162,14 +149,6 @@ impl Schedule {
         }
     }
 
-    fn rebuild_order(&mut self) {
-        self.order = self
-            .rings
-            .iter()
-            .filter_map(|(&interval, ring)| Some((ring.due()?, interval)))
-            .collect();
-    }
-
     /// Takes the earliest check that is due at or before `now`, or skips checks that are too late.
     /// Call it until it returns `None`.
     ///
@@ -184,7 +163,6 @@ impl Schedule {
             .expect("`order` holds only rings that are there");
         let next = ring.take_due(now, tolerance);
 
-        // Keep `order` sorted by each ring's next due time.
         let due_after = ring.due().expect("a ring in `order` has entries");
         if due_after != due {
             self.order.pop_first();
@@ -202,7 +180,6 @@ impl Schedule {
         for_any_check.max(for_busy_node).max(until_next_is_near)
     }
 
-    /// The earliest due time.
     pub(super) fn deadline(&self) -> Option<NodeTime> {
         self.order.first().map(|&(due, _)| due)
     }
@@ -220,7 +197,11 @@ impl Schedule {
                 ring.reset_cursor();
             }
         }
-        self.rebuild_order();
+
+        let rings = self.rings.iter();
+        self.order = rings
+            .filter_map(|(&interval, ring)| Some((ring.due()?, interval)))
+            .collect();
     }
 }
 
@@ -355,33 +336,23 @@ impl Ring {
         // If the clock has jumped past the due time, measure the delay from the end of the jump.
         let overdue_since = due.0.max(self.jumped_to);
         if now.0.saturating_sub(overdue_since) > tolerance {
-            return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
+            let before = self.position();
+            self.handled_until = now.0 - tolerance;
+            self.reset_cursor();
+            return Some(Next::Missed(self.position().wrapping_sub(before)));
         }
 
         let entries = &self.blocks[self.cursor.block];
         let slot = entries[self.cursor.index].slot;
         self.handled_until = due.0;
-        self.advance_cursor();
-        Some(Next::Due(slot, due))
-    }
 
-    /// Moves the cursor to the next entry, which may have the same due time. After the last entry,
-    /// the next lap starts.
-    fn advance_cursor(&mut self) {
         self.cursor.index += 1;
-        if self.cursor.index == self.blocks[self.cursor.block].len() {
+        if self.cursor.index == entries.len() {
             self.cursor.block += 1;
             self.cursor.index = 0;
         }
         self.wrap();
-    }
-
-    /// Continues after `until`, and returns the number of skipped due times.
-    fn skip_to(&mut self, until: u64) -> u64 {
-        let before = self.position();
-        self.handled_until = until;
-        self.reset_cursor();
-        self.position().wrapping_sub(before)
+        Some(Next::Due(slot, due))
     }
 }
 

@@ -1,17 +1,7 @@
-//! Checks a target between its scheduled checks, so that its verdict comes sooner.
+//! Plans the [`ExtraChecks`] of the targets that this node owns.
 //!
-//! There are two reasons for such an *extra check*:
-//!
-//! - A *retry* follows a result that contradicts the target's state, after the target's
-//!   `retry_interval`. With `interval: 60s`, `retry_interval: 5s` and `fall: 3`, a shop that fails
-//!   at 10:00:00 is checked again at 10:00:05 and at 10:00:10, and is then down.
-//! - A target that depends on this one is failing (`dependencies.rs`).
-//!
-//! A target has one timer for both, set to the earlier time. When it expires, the check joins a
-//! rate-limited queue (`pace.rs`), so that extra checks never start in a burst.
-//!
-//! Retries need no counter to limit them. Each one completes the streak of contradicting results,
-//! continues it or ends it, so at most `fall - 1` or `rise - 1` follow a scheduled check.
+//! Retries need no counter to limit them. Each one completes the streak, continues it or ends it,
+//! so at most `fall - 1` or `rise - 1` follow a scheduled check.
 
 use std::collections::BTreeMap;
 
@@ -27,10 +17,15 @@ use crate::targets::{ActiveCheck, Role};
 use crate::timing::TICK;
 use crate::verdicts::Verdicts;
 
-/// The extra checks that are planned for the targets that this node owns.
+/// An *extra check* runs between two scheduled ones, so that a verdict comes sooner. It is either
+/// for a failing dependent (`dependencies.rs`), or a *retry*, which follows a result that
+/// contradicts the target's state. With `retry_interval: 5s` and `fall: 3`, a shop that fails at
+/// 10:00:00 is checked again at 10:00:05 and at 10:00:10, and is then down.
+///
+/// A target has one timer for both. When it expires, the check joins a rate-limited queue, so that
+/// extra checks never start in a burst.
 #[derive(Debug, Default)]
 pub(super) struct ExtraChecks {
-    /// When each target is to be retried.
     retries: BTreeMap<Slot, Time>,
     pub(super) dependencies: Dependencies,
     /// When to look at each target that has a retry or a failing dependent.
@@ -87,7 +82,6 @@ impl ExtraChecks {
         self.retries.remove(&slot);
     }
 
-    /// When a target is to be retried; `None` if it needs no retry.
     fn retry_at(&self, slot: Slot, active: &ActiveCheck) -> Option<Time> {
         let at = *self.retries.get(&slot)?;
         // The streak may have ended without a check, for example by a pause or a handover.

@@ -35,7 +35,6 @@ pub(super) struct Overload {
     skipped: u64,
     /// The concurrency limit, if checks have waited for it in this window.
     limit_reached: Option<u32>,
-    /// Whether the last window had a shortage.
     had_shortage: bool,
     /// How many windows in a row have had the same result.
     windows_in_a_row: u8,
@@ -56,7 +55,11 @@ impl Overload {
             return Load::Undecided;
         };
 
-        self.count_window(&window);
+        if window.has_shortage() != self.had_shortage {
+            self.had_shortage = window.has_shortage();
+            self.windows_in_a_row = 0;
+        }
+        self.windows_in_a_row = self.windows_in_a_row.saturating_add(1);
 
         if self.windows_in_a_row < WINDOWS {
             Load::Undecided
@@ -83,19 +86,8 @@ impl Overload {
             limit_reached: self.limit_reached.take(),
         })
     }
-
-    /// Counts how many windows in a row have had the same result as `window`.
-    fn count_window(&mut self, window: &Window) {
-        let has_shortage = window.has_shortage();
-        if has_shortage != self.had_shortage {
-            self.had_shortage = has_shortage;
-            self.windows_in_a_row = 0;
-        }
-        self.windows_in_a_row = self.windows_in_a_row.saturating_add(1);
-    }
 }
 
-/// The counts of a finished window.
 struct Window {
     length: Duration,
     started: u64,
@@ -110,7 +102,6 @@ impl Window {
         (self.skipped * 100).div_ceil(self.started.max(1))
     }
 
-    /// Whether enough checks were skipped to report it.
     fn has_shortage(&self) -> bool {
         self.missing_percent() >= TOLERATED_PERCENT
     }

@@ -2,17 +2,7 @@
 //!
 //! After a stall, a lack of file descriptors or a clock jump, thousands of checks may be late.
 //! Starting them all at once would flood the targets and this node. A check therefore starts at
-//! once only if it is on time and within the concurrency limit. All others wait in one of three
-//! queues: `due`, `missed` and `early`, in order of priority.
-//!
-//! - The *steady rate* is the number of checks per second that the schedule needs.
-//! - A *token bucket* releases the queued checks. It refills at 1.1 × the steady rate, or at 1.35 ×
-//!   while there is a backlog. Every check costs tokens, even one that was never queued, so the
-//!   queues get only the surplus. Tokens and rates are counted in millionths of a check.
-//! - The node is *crowded* from the moment that a due check finds the concurrency limit reached,
-//!   until the queue `due` is empty.
-//! - A busy node lets due checks wait for a few milliseconds, and starts them as a *group*.
-//! - A *slot* is a target's index on this node.
+//! once only if it is on time and within the concurrency limit.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -38,7 +28,6 @@ const STALL: Duration = Duration::from_secs(1);
 /// that the queue empties before the same targets are due again.
 const LONG_QUEUE: usize = 1_000;
 
-/// The number of tokens that one check costs.
 const CHECK_COST: i64 = 1_000_000;
 /// A refill of two checks per second that every node gets. With few targets, a share of the steady
 /// rate would be too little to empty a queue soon.
@@ -69,7 +58,12 @@ pub(super) struct Released {
     pub(super) due: Option<Time>,
 }
 
-/// The concurrency limit, the token bucket, and the queues of checks that wait for them.
+/// The concurrency limit, and three queues of checks: `due`, `missed` and `early`, in order of
+/// priority.
+///
+/// A token bucket releases the queued checks. It refills at 1.1 × the steady rate, or at 1.35 ×
+/// during a backlog. Every check costs tokens, even one that was never queued, so the queues get
+/// only the surplus. Tokens and rates are counted in millionths of a check.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     pub(super) in_flight: u32,
@@ -80,8 +74,9 @@ pub(super) struct Pace {
     due_in_a_row: u8,
     /// Retries, extra checks of dependencies, and checks that a previous owner missed. They start after all checks in `due`.
     missed: VecDeque<Slot>,
-    /// First checks of new targets, and other checks ahead of schedule. They start last, so that a large
-    /// reload does not delay other targets.
+    /// *Early checks*, which run ahead of the schedule: after a change that makes a result urgent,
+    /// or for a target whose `was_checked` is false. They start last, so that a large reload does
+    /// not delay other targets.
     early: VecDeque<Slot>,
     /// Whether new checks must queue because the concurrency limit was hit. Cleared once `due` is empty.
     is_crowded: bool,
@@ -89,7 +84,6 @@ pub(super) struct Pace {
     steady_rate: u64,
     /// The retries per second that are needed if all targets fail, in millionths.
     retry_rate: u64,
-    /// The number of scheduled targets.
     targets: u64,
     tokens: i64,
     refilled_at: Time,
@@ -103,7 +97,6 @@ impl Pace {
         }
     }
 
-    /// Adds a target's checks to the rate that the schedule needs.
     pub(super) fn add(&mut self, interval: Duration) {
         self.steady_rate += rate_of(interval);
         self.targets += 1;
@@ -114,7 +107,6 @@ impl Pace {
         self.targets -= 1;
     }
 
-    /// Adds a target's retries to the rate that is needed if all targets fail.
     pub(super) fn add_retries(&mut self, definition: &Definition) {
         self.retry_rate += retry_rate_of(definition);
     }
@@ -136,12 +128,10 @@ impl Pace {
         self.due.push(Reverse((needed.min(due), due, slot)));
     }
 
-    /// Queues a check ahead of its schedule, behind all others.
     pub(super) fn queue_early(&mut self, slot: Slot) {
         self.early.push_back(slot);
     }
 
-    /// Queues a check that a previous owner missed. It starts after due checks and before first checks.
     pub(super) fn queue_missed(&mut self, slot: Slot) {
         self.missed.push_back(slot);
     }
@@ -179,7 +169,9 @@ impl Pace {
             return None;
         }
 
-        let released = if self.due.is_empty() || self.is_turn_of_off_schedule_checks() {
+        // On a crowded node, `due` may never empty, but new targets must still get their first checks.
+        let is_turn_of_others = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
+        let released = if self.due.is_empty() || is_turn_of_others {
             self.pop_off_schedule().or_else(|| self.pop_due())
         } else {
             self.pop_due()
@@ -192,22 +184,12 @@ impl Pace {
         released
     }
 
-    /// Whether a missed or early check may go ahead of the due checks.
-    ///
-    /// On a crowded node, the due queue may never empty. One in [`OFF_SCHEDULE_EVERY`] starts then
-    /// goes to the other queues, so that new targets still get their first checks.
-    const fn is_turn_of_off_schedule_checks(&self) -> bool {
-        self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1
-    }
-
-    /// Takes the next check from `missed`, or else from `early`.
     fn pop_off_schedule(&mut self) -> Option<Released> {
         let slot = self.missed.pop_front().or_else(|| self.early.pop_front())?;
         self.due_in_a_row = 0;
         Some(Released { slot, due: None })
     }
 
-    /// Takes the most overdue check from `due`.
     fn pop_due(&mut self) -> Option<Released> {
         self.due_in_a_row = self.due_in_a_row.saturating_add(1);
         let Reverse((_overdue_since, due, slot)) = self.due.pop()?;
@@ -269,8 +251,7 @@ impl Pace {
         self.due.len() + self.missed.len() + self.early.len()
     }
 
-    /// Returns the token bucket's refill rate, in millionths of a check per second: the steady rate
-    /// plus [`BASE_RATE`] and some headroom, and more during a backlog or while early checks wait.
+    /// In millionths of a check per second.
     fn refill_rate(&self) -> u64 {
         let minimum = self.steady_rate + BASE_RATE;
         let headroom = self.steady_rate * HEADROOM_PERCENT / 100;
@@ -282,24 +263,20 @@ impl Pace {
             0
         };
 
-        // While early checks wait, such as the first checks of new targets, top up `minimum` to
-        // `EARLY_RATE_MIN`.
         let for_early_checks = if self.early.is_empty() {
             0
         } else {
             EARLY_RATE_MIN.saturating_sub(minimum)
         };
 
-        minimum + headroom + for_backlog + for_early_checks + self.rate_for_retries()
-    }
+        // Retries start on time even if all targets fail, but those that are due together are spread.
+        let for_retries = if self.retry_rate == 0 || self.missed.is_empty() {
+            0
+        } else {
+            self.retry_rate.max(EARLY_RATE_MIN)
+        };
 
-    /// The further refill while retries may be waiting. It lets them start on time even if all
-    /// targets fail, but spreads those that become due at the same moment.
-    fn rate_for_retries(&self) -> u64 {
-        if self.retry_rate == 0 || self.missed.is_empty() {
-            return 0;
-        }
-        self.retry_rate.max(EARLY_RATE_MIN)
+        minimum + headroom + for_backlog + for_early_checks + for_retries
     }
 
     /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus

@@ -1,19 +1,10 @@
 //! Computes progress watermarks, which show that an owner's checks are running during a large
 //! outage.
 //!
-//! A *watermark* is a time since which an owner has checked all its targets of one interval. Other
-//! nodes show a target as *stale* if no recent watermark covers it. A watermark can list up to
-//! [`EXCEPTIONS_MAX`] targets as *exceptions*, which it does not cover.
-//!
-//! The regular (*settled*) watermark also waits for each pending *verdict*, the decision whether a
-//! target changes its state. If hundreds of targets fail or are added at once, it *lags*, and all
-//! the owner's targets would become stale. The owner then also publishes a *progress* watermark,
-//! which ignores pending verdicts. Its time is that of the oldest last result among the targets
-//! that it covers. Finding that result takes a scan over several turns, so this is done only while
-//! the settled watermark lags.
-//!
-//! A [`Dated`] is a time on this node's clock that may precede the start of the process. A *slot*
-//! is a target's index on this node.
+//! If hundreds of targets fail or are added at once, the settled watermark *lags* behind their
+//! pending verdicts, and all the owner's targets would become stale. A progress watermark ignores
+//! verdicts, and has the time of the oldest last result. Finding that takes a scan over several
+//! turns, so this is done only during a lag.
 
 use std::collections::{BTreeMap, BinaryHeap};
 
@@ -27,14 +18,6 @@ use crate::context::Context;
 use crate::targets::{ActiveCheck, Row};
 use crate::timing::RESTART;
 
-/// The time between two progress watermarks. Peers raise an alert about an owner whose watermarks
-/// are late for [`RESTART`]. An owner that has caught up must therefore publish one sooner than
-/// that, however long the interval is.
-fn time_between_scans(interval: Duration) -> Duration {
-    (interval / 4).min(RESTART / 2)
-}
-
-/// The timers and the running scan for progress watermarks, which are sent while a regular watermark lags.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// For each interval whose regular watermark is late, when to compute the next progress watermark.
@@ -53,8 +36,7 @@ type Oldest = BinaryHeap<(Dated, Slot)>;
 const OLDEST_CAPACITY: usize = EXCEPTIONS_MAX + 1;
 
 impl Progress {
-    /// Starts a scan for the oldest results of each check interval whose regular watermark lags.
-    /// The scan lets this node show its peers that checks are still running. Call it once a second.
+    /// Starts a scan for each interval whose settled watermark lags. Call it once a second.
     pub(super) fn begin(&mut self, cx: &Context<'_>) {
         if self.scan.is_running() {
             return;
@@ -66,12 +48,13 @@ impl Progress {
 
         let mut to_scan = BTreeMap::new();
         for (interval, _target_count) in cx.freshness.rounds.lagging(now) {
-            let was_scanned_recently = self.next_scans.contains_key(&interval);
-            if was_scanned_recently {
+            if self.next_scans.contains_key(&interval) {
                 continue;
             }
-            self.next_scans
-                .insert(interval, now + time_between_scans(interval));
+            // Peers raise an alert about an owner whose watermarks are late for `RESTART`. One that has
+            // caught up must therefore publish sooner than that, however long the interval is.
+            let pause = (interval / 4).min(RESTART / 2);
+            self.next_scans.insert(interval, now + pause);
             to_scan.insert(interval, Oldest::new());
         }
         self.scan.begin(to_scan);
@@ -135,11 +118,13 @@ fn build_watermark(
 fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
     // Rule out recently checked targets first, which avoids reading most rows.
     let checked_here = last_check_here(active);
-    if checked_here.is_some_and(|at| is_too_recent_to_keep(oldest, at)) {
+    if oldest.len() >= OLDEST_CAPACITY
+        && let (Some(at), Some(&(newest, _))) = (checked_here, oldest.peek())
+        && at >= newest
+    {
         return;
     }
 
-    // No watermark covers a target that is paused, or that no node can probe.
     let row = cx.row(slot);
     let owned = cx.owned(slot);
     if !is_watermarked(row, owned) {
@@ -153,25 +138,15 @@ fn keep_if_among_oldest(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, activ
     }
 }
 
-/// Whether `oldest` is full, and has no result that is newer than `at`.
-fn is_too_recent_to_keep(oldest: &Oldest, at: Dated) -> bool {
-    let is_full = oldest.len() >= OLDEST_CAPACITY;
-    is_full && oldest.peek().is_some_and(|&(newest, _)| at >= newest)
-}
-
 /// The time of a target's last result. It is the latest of three times: the last check here, the
 /// last one by a previous owner, and the last change of status. A status changes only at a check or
 /// when the target is created.
 fn last_result_at(cx: &Context<'_>, row: &Row, owned: Owned, checked_here: Option<Dated>) -> Dated {
-    let checked_before_takeover = owned.carried.get();
-
     // A time in the future comes from a wrong clock. `abs_diff` keeps it from counting as fresh.
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
     let status_changed = Dated::ago(cx.now, status_age);
 
-    let known_checks = [checked_here, checked_before_takeover]
-        .into_iter()
-        .flatten();
+    let known_checks = [checked_here, owned.carried.get()].into_iter().flatten();
     known_checks.fold(status_changed, Dated::max)
 }
 

@@ -1,25 +1,8 @@
-//! This node's role for each target: owner, active standby, or handing over.
+//! Decides this node's [`Role`] for each target.
 //!
 //! A target must be checked even while it moves between nodes that learn of the move at different
 //! times. Its due times depend only on its definition, so every node that checks it follows the
 //! same schedule.
-//!
-//! - The *owner* checks a target and writes its status. A *standby* is a node that would take the
-//!   target over. `Owned::owner_and_standbys` lists a target's owner and its first two standbys,
-//!   each as the index of its name.
-//! - An *active standby* checks the target without writing its status. The first standby becomes
-//!   active as soon as the owner is *suspected* of being dead.
-//! - A node that loses a target is *handing over*. It keeps checking for one interval plus a
-//!   second, because the new owner may not know yet.
-//! - A node *yields* a target that it cannot check, for example for lack of a network, so that the
-//!   next node becomes the owner. It *must retry* the target, as an active standby, if all nodes
-//!   have yielded it or if the owner is *draining*, which means giving up all its targets.
-//! - An [`UncheckedPeriod`] is a period in which a target may have gone unchecked. A node that
-//!   takes the target over makes up for the last check if it was due in that period.
-//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
-//! - A *round* is a pass over an owner's targets, after which it tells its peers that they are
-//!   fresh.
-//! - A *slot* is a target's index on this node. A `Defect` is a bug that only tests switch on.
 
 use std::sync::Arc;
 
@@ -48,7 +31,6 @@ pub(super) struct RoleReview {
     /// If set, the pass visits only the targets that this suspected member owns and for which this node is
     /// the first standby.
     suspect: Option<Arc<str>>,
-    /// The slot at which the pass continues.
     next_slot: Slot,
 }
 
@@ -57,36 +39,6 @@ fn own_index(cx: &mut Context<'_>) -> u16 {
     cx.freshness
         .assignments
         .index_of_name(&cx.cluster.members().name)
-}
-
-/// Whether a [`RoleReview`] applies to a target. A review without a suspect applies to all targets.
-/// One with a suspect applies to that member's targets for which this node is the first standby.
-fn is_under_review(
-    cx: &Context<'_>,
-    slot: Slot,
-    suspect_index: Option<u16>,
-    own_index: u16,
-) -> bool {
-    let Some(suspect_index) = suspect_index else {
-        return true;
-    };
-    let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
-    owner == suspect_index && first_standby == own_index
-}
-
-/// Whether a member has *yielded* a target, which means given it up as impossible to check.
-///
-/// A member may be declared dead before the news of its yield arrives. A dead member is therefore
-/// assumed to have yielded the target if any node has.
-fn has_probably_yielded(
-    cx: &Context<'_>,
-    verdicts: &Verdicts,
-    member: &Arc<str>,
-    target: &str,
-) -> bool {
-    let yields = verdicts.yields();
-    let is_dead = || cx.members().living(member).is_none();
-    yields.has_yielded(member, target) || (is_dead() && yields.is_yielded(target))
 }
 
 /// Whether this node must check a target at once, because the `former` owner could not check the
@@ -102,7 +54,11 @@ fn is_urgent_after_yield(
     };
     let yields = verdicts.yields();
     let row = cx.row(slot);
-    if !has_probably_yielded(cx, verdicts, former, row.name()) {
+
+    // A member may be declared dead before the news of its yield arrives, so any node's yield counts.
+    let has_probably_yielded = yields.has_yielded(former, row.name())
+        || (cx.members().living(former).is_none() && yields.is_yielded(row.name()));
+    if !has_probably_yielded {
         return false;
     }
 
@@ -142,34 +98,6 @@ fn is_just_resumed(row: &Row) -> bool {
     }
 }
 
-/// Whether this node checks a target, or may have to begin to.
-fn may_have_role(cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
-    let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
-    let me = own_index(cx);
-    me == owner
-        || me == first_standby
-        || cx.is_checked_here(slot)
-        || verdicts.yields().must_check_despite_yield(cx, slot)
-}
-
-/// Implements the injected bug `KeepsDeadOwners`, with which no node takes over from a dead owner.
-fn injected_bug_keeps_dead_owner(cx: &Context<'_>, former_owner: Option<&Arc<str>>) -> bool {
-    let is_dead = |name: &Arc<str>| cx.members().living(name).is_none();
-    Defect::KeepsDeadOwners.is_in(cx.defect) && former_owner.is_some_and(is_dead)
-}
-
-/// The start of a target's last check, which this node remembers so as not to repeat that check if
-/// the target soon returns. If a handover loses results, the check must be repeated after all.
-fn last_start_to_remember(active: &ActiveCheck) -> Time {
-    const NEVER_CHECKED: Time = Time::ZERO;
-    let has_results_to_lose = active.in_flight || active.has_failures();
-    if active.role == Role::HandingOver && has_results_to_lose {
-        NEVER_CHECKED
-    } else {
-        active.last_start
-    }
-}
-
 impl Scheduler {
     /// Returns the period in which a target may have gone unchecked, after a `change` of its
     /// owners. Returns `None` if the change cannot affect this node's role.
@@ -181,10 +109,18 @@ impl Scheduler {
     ) -> Option<UncheckedPeriod> {
         let slot = change.slot;
         let former_owner = change.before.first();
-        if !may_have_role(cx, verdicts, slot) {
+        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
+        let me = own_index(cx);
+        let may_have_role = me == owner
+            || me == first_standby
+            || cx.is_checked_here(slot)
+            || verdicts.yields().must_check_despite_yield(cx, slot);
+        if !may_have_role {
             return None;
         }
-        if injected_bug_keeps_dead_owner(cx, former_owner) {
+
+        let is_dead = |name: &Arc<str>| cx.members().living(name).is_none();
+        if Defect::KeepsDeadOwners.is_in(cx.defect) && former_owner.is_some_and(is_dead) {
             return None;
         }
 
@@ -198,9 +134,8 @@ impl Scheduler {
         Some(UncheckedPeriod::of(cx, &self.suspects, former_owner))
     }
 
-    /// Updates this node's role for a target from the target's owner and standbys. If the node
-    /// starts to check the target or becomes its owner, it makes up for a check that was missed
-    /// during `unchecked_period`.
+    /// Updates this node's role for a target. If it starts to check the target or becomes its
+    /// owner, it makes up for a check that was missed during `unchecked_period`.
     pub(crate) fn update_role(
         &mut self,
         cx: &mut Context<'_>,
@@ -209,9 +144,13 @@ impl Scheduler {
         unchecked_period: Option<UncheckedPeriod>,
     ) {
         let me = own_index(cx);
-        let [owner, ..] = cx.owned(slot).owner_and_standbys;
+        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
         let should_own = owner == me;
-        let should_stand_by = self.should_check_as_standby(cx, verdicts, slot, me);
+
+        // The first standby steps in as soon as the owner is suspected of being dead.
+        let is_owner = |name: &Arc<str>| name_index(cx, name) == owner;
+        let should_stand_by = (first_standby == me && self.suspects.iter().any(is_owner))
+            || verdicts.yields().must_check_despite_yield(cx, slot);
 
         if !cx.members().is_eligible(cx.zones_of(slot)) {
             // This node is outside the target's zones, so its results do not count, even during a handover.
@@ -221,7 +160,12 @@ impl Scheduler {
         match cx.active[slot.index()].role {
             Role::Owner if should_own => {}
             Role::Owner => self.begin_handover(cx, slot),
-            _ if should_own => self.become_owner(cx, slot, unchecked_period),
+            _ if should_own => {
+                self.set_role(cx, slot, Role::Owner, unchecked_period);
+                self.continue_streak(cx, slot);
+                self.join_round(cx, slot);
+                self.effects.push_back(Effect::Acquired(slot));
+            }
             Role::None if should_stand_by => {
                 self.set_role(cx, slot, Role::ActiveStandby, unchecked_period)
             }
@@ -229,37 +173,6 @@ impl Scheduler {
             // A handover ends by its timer.
             Role::None | Role::ActiveStandby | Role::HandingOver => {}
         }
-    }
-
-    /// Whether this node, whose index is `me`, should check a target even without owning it.
-    fn should_check_as_standby(
-        &self,
-        cx: &mut Context<'_>,
-        verdicts: &Verdicts,
-        slot: Slot,
-        me: u16,
-    ) -> bool {
-        // The first standby steps in as soon as the owner is suspected of being dead.
-        let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
-        let is_owner = |name: &Arc<str>| name_index(cx, name) == owner;
-        if first_standby == me && self.suspects.iter().any(is_owner) {
-            return true;
-        }
-
-        // A node that has given the target up tries again if the present owner cannot take it on.
-        verdicts.yields().must_check_despite_yield(cx, slot)
-    }
-
-    fn become_owner(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        unchecked_period: Option<UncheckedPeriod>,
-    ) {
-        self.set_role(cx, slot, Role::Owner, unchecked_period);
-        self.continue_streak(cx, slot);
-        self.join_round(cx, slot);
-        self.effects.push_back(Effect::Acquired(slot));
     }
 
     /// Gives up the ownership of a target, but keeps checking it for a while, because the new owner may not
@@ -274,8 +187,6 @@ impl Scheduler {
         self.drop_owner_state(cx, slot);
     }
 
-    /// Gives this node a role for the target, and makes up for a check that was missed during
-    /// `unchecked_period`. If the node had no role before, it starts to check the target.
     fn set_role(
         &mut self,
         cx: &mut Context<'_>,
@@ -311,8 +222,6 @@ impl Scheduler {
         unchecked_period.missed_due_time(cx, slot, streak_age)
     }
 
-    /// Starts to check a target for which this node had no role. Also makes up for a check that
-    /// was missed during `unchecked_period`.
     fn start_checking(
         &mut self,
         cx: &mut Context<'_>,
@@ -324,7 +233,6 @@ impl Scheduler {
         let definition = row.scheduled();
         self.create_active_check(cx, slot, role, &definition);
 
-        // Tests can plant the bug that every takeover causes a check at once, off the schedule.
         if Defect::TakeoverWithoutPhase.is_in(cx.defect) {
             cx.active[slot.index()].was_checked = false;
             self.check_soon(cx.active, slot);
@@ -349,12 +257,9 @@ impl Scheduler {
     ) {
         let row = cx.row(slot);
         let last_start = self.last_starts_of_stopped.remove(slot);
-        let had_recent_role = last_start.is_some();
-        let was_unattended = was_unattended(cx, slot, had_recent_role);
+        let was_unattended = was_unattended(cx, slot, last_start.is_some());
         let (counters, onset) = self.inherit_streak(cx, row, was_unattended);
 
-        // The first check runs early if the target has no status or no result since a pause, or if no
-        // node has checked the target while this node was down.
         let has_status = row.transition() != 0;
         let needs_early_check = !has_status || is_just_resumed(row) || was_unattended;
 
@@ -378,11 +283,19 @@ impl Scheduler {
         renew_ticket(&mut cx.active[slot.index()]);
     }
 
-    /// Ends this node's role for a target, if it has one. Takes the target off the schedule, drops
-    /// its counters, and tells the rest of the node.
+    /// Ends this node's role for a target, if it has one.
     pub(crate) fn stop_checking(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let active = &cx.active[slot.index()];
-        let last_start = last_start_to_remember(active);
+        // Remember the last check, so as not to repeat it if the target soon returns. If a handover
+        // loses results, it must be repeated after all, as if it had never run.
+        let loses_results =
+            active.role == Role::HandingOver && (active.in_flight || active.has_failures());
+        let last_start = if loses_results {
+            Time::ZERO
+        } else {
+            active.last_start
+        };
+
         match active.role {
             Role::None => return,
             Role::Owner => self.drop_owner_state(cx, slot),
@@ -470,28 +383,24 @@ impl Scheduler {
 
             while next_slot.index() < cx.targets.rows().capacity() {
                 let slot = *next_slot;
-                let is_empty_slot = !cx.is_live(slot);
-                if is_empty_slot {
+                if !cx.is_live(slot) {
                     next_slot.0 += 1;
                     continue;
                 }
 
                 // A turn may handle only so many targets. The next turn resumes at this slot.
-                let is_within_budget = cx.cluster.slice.take();
-                if !is_within_budget {
+                if !cx.cluster.slice.take() {
                     return None;
                 }
                 next_slot.0 += 1;
 
-                if is_under_review(cx, slot, suspect_index, me) {
-                    return Some((
-                        slot,
-                        UncheckedPeriod::of(cx, &self.suspects, suspect.as_ref()),
-                    ));
+                let [owner, first_standby, _] = cx.owned(slot).owner_and_standbys;
+                if suspect_index.is_none_or(|suspect| owner == suspect && first_standby == me) {
+                    let period = UncheckedPeriod::of(cx, &self.suspects, suspect.as_ref());
+                    return Some((slot, period));
                 }
             }
 
-            // This review has visited every slot.
             self.role_reviews.pop_front();
         }
         None

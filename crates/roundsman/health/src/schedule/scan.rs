@@ -1,11 +1,5 @@
-//! A pass over the targets that this node owns, which may take several ticks.
-//!
-//! Visiting a million targets at once would delay checks and packets, so each call visits only a
-//! part of them. The caller selects check intervals, and the pass collects one value for each, such
-//! as the list of that interval's targets with the oldest results.
-//!
-//! [`ActiveChecks`] holds the state of the targets that this node checks. A target's *position* is
-//! its place in there, which differs from its *slot*, its index among all targets.
+//! A pass over the targets that this node owns. It takes several ticks, because visiting a million
+//! targets at once would delay checks and packets.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +12,7 @@ use crate::targets::{ActiveCheck, ActiveChecks, Role};
 pub(super) struct Scan<T> {
     /// The value that has been collected so far for each selected interval. Empty between passes.
     found: BTreeMap<Duration, T>,
-    /// The position in `ActiveChecks` at which the pass continues.
+    /// The position in [`ActiveChecks`], which is not a slot, at which the pass continues.
     next_position: usize,
     /// Targets that were added or changed since the last `advance`. The pass may have skipped them.
     changed: Vec<Slot>,

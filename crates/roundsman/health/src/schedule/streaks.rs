@@ -1,27 +1,9 @@
-//! Keeps streaks across takeovers and restarts.
+//! Keeps [streaks](Counters) across takeovers and restarts.
 //!
-//! A *streak* consists of the consecutive results that have not changed a target's status yet.
-//! `fall` failures or `rise` successes lead to a *verdict*, the decision to change it. Suppose that
-//! an hourly target with `fall: 3` has failed twice when its owner dies. If the new owner counted
-//! from zero, the alert would be two hours late.
-//!
-//! An owner therefore sends its streaks to its *standbys*, the nodes that would take a target over,
-//! and to the next owner. Each of these nodes saves to disk the streaks that would take long to
-//! count again, because after a restart it may be the only node that returns. An inherited streak
-//! leads to a verdict only after at least one new check.
-//!
-//! `streaks/flush.rs` sends and saves streaks, and `streaks/inherit.rs` receives and continues
-//! them.
-//!
-//! - A target that this node checks has its streak in its [`Counters`]. A [`Streak`] is the form
-//!   that is sent. A streak is *kept* while this node holds it in memory for a later takeover, and
-//!   *saved* while it is on disk.
-//! - A streak is *at rest* if it is empty. Its *onset* has the times of the last pass and the first
-//!   failure.
-//! - A streak belongs to one status, which the number of its *transition* identifies.
-//! - A changed streak is *dirty* until it is *flushed*, which means saved and sent.
-//! - A target has an *outage* if it is down, or if it fails but too few nodes could confirm that.
-//! - A *slot* is a target's index on this node, and its *row* holds its definition and its status.
+//! Suppose that an hourly target with `fall: 3` has failed twice when its owner dies. If the new
+//! owner counted from zero, the alert would be two hours late. An owner therefore sends its streaks
+//! to its standbys and to the next owner. Each of these saves the streaks that would take long to
+//! count again, because after a restart it may be the only node that returns.
 
 mod flush;
 mod inherit;
@@ -82,22 +64,14 @@ impl KeptStreak {
             return false;
         }
 
-        if self.is_restored {
-            self.is_current_after_restart(cx, row, was_unattended)
-        } else {
-            true
+        if !self.is_restored {
+            return true;
         }
-    }
 
-    /// Whether a streak that was read from the disk is still up to date.
-    ///
-    /// It is if no check has been due since it was saved: for example, if it was saved at 10:05,
-    /// it is now 10:07, and the check is due at every full hour. Otherwise, the streak must be
-    /// recent, and this node must be the only one that can have checked the target.
-    fn is_current_after_restart(&self, cx: &Context<'_>, row: &Row, was_unattended: bool) -> bool {
-        let no_check_was_due = is_newer_than_last_due(cx, row, self.age(cx.now));
-        let was_recent_when_read = is_recent_enough(interval_of(row), self.age_on_arrival);
-        no_check_was_due || (was_unattended && was_recent_when_read)
+        // A streak from the disk is current if no check has been due since it was saved. Otherwise, it
+        // must be recent, and this node must be the only one that can have checked the target.
+        is_newer_than_last_due(cx, row, self.age(cx.now))
+            || (was_unattended && is_recent_enough(interval_of(row), self.age_on_arrival))
     }
 
     /// Whether the streak has been kept in memory for too long. This leaves out `age_on_arrival`.
@@ -108,7 +82,9 @@ impl KeptStreak {
     }
 }
 
-/// The streaks that were received, are saved on disk, or wait to be flushed.
+/// A streak is *kept* while this node holds it in memory for a later takeover, and *saved* while it
+/// is on disk. A changed one is *dirty* until it is *flushed*, which means saved and sent. It
+/// belongs to one status, which the number of its transition identifies.
 #[derive(Debug, Default)]
 pub(super) struct Streaks {
     /// The streaks of targets that this node does not own, by target name.
@@ -117,11 +93,8 @@ pub(super) struct Streaks {
     expiry_cursor: Arc<str>,
     /// The owned targets that have begun to fail. The set may also contain targets that have stopped failing.
     pub(super) failing: BTreeSet<Slot>,
-    /// Targets whose streaks are on this node's disk.
     saved: BTreeSet<Arc<str>>,
-    /// Targets whose streaks are saved only at shutdown.
     save_at_shutdown: BTreeSet<Slot>,
-    /// Targets whose streaks have changed since the last flush.
     dirty: Vec<Slot>,
     pub(super) flush_at: Time,
     /// The targets that the running flush has not reached yet.

@@ -2,25 +2,17 @@
 //!
 //! Suppose that a target is checked at every full hour. Its owner dies at 11:59:58, and this node
 //! takes it over at 12:00:03. Unless this node makes up for the check of 12:00, the target goes
-//! unchecked for two hours. The time from 11:59:58 to 12:00:03 is the [`UncheckedPeriod`].
-//!
-//! - A target's *due times* are one interval apart, and the same on every node. They are given as
-//!   [`NodeTime`], in microseconds on the node clock, which follows the wall clock. `cx.clock`
-//!   converts between that clock, the monotonic `Time` and the wall clock.
-//! - An *early check* runs ahead of its due time.
-//! - A *streak* consists of the consecutive results that have not changed a target's status yet. An
-//!   owner sends it to the *standbys*, the nodes that would take the target over, when it changes.
-//! - In a *handover*, a live owner keeps checking a target for a while after it has moved.
+//! unchecked for two hours.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Wall};
+use base::{Duration, Slot, Time, Wall};
 
 use super::due_times::{next_due, phase};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::{ActiveCheck, Row};
+use crate::targets::Row;
 use crate::timing::{
     DELAY_MAX, NodeTime, PEER_TIMEOUT, REPORT_TAKES, SILENT_MAX, TICK, TRANSIT, micros,
 };
@@ -43,12 +35,10 @@ fn before(at: NodeTime, span: Duration) -> NodeTime {
     NodeTime(at.0.saturating_sub(micros(span)))
 }
 
-/// The time `span` after `at`.
 fn after(at: NodeTime, span: Duration) -> NodeTime {
     NodeTime(at.0 + micros(span))
 }
 
-/// A target's first due time after `at`.
 fn due_after(at: NodeTime, row: &Row, interval: Duration) -> NodeTime {
     next_due(at, interval, phase(row.name(), row.probe_tag(), interval))
 }
@@ -70,7 +60,11 @@ pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let (interval, _timeout) = row.interval_and_timeout();
     let last_start = cx.active[slot.index()].last_start;
     let start_on_node_clock = cx.clock.node(last_start);
-    let own_due = due_time_of_check(start_on_node_clock, row, interval);
+
+    // A scheduled check starts a moment after its due time, so search from shortly before the
+    // start. With a short interval, go back by at most half of it.
+    let just_before_start = before(start_on_node_clock, START_DELAY_MAX.min(interval / 2));
+    let own_due = due_after(just_before_start, row, interval);
 
     // Count back from the start of the check, whose wall time is known. The previous due time
     // is `own_due - interval`, so it lies `start + interval - own_due` before the start.
@@ -78,15 +72,6 @@ pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let micros_before_start = start_plus_interval.0.saturating_sub(own_due.0);
     let Wall(start_in_millis) = cx.clock.wall(last_start);
     Wall(start_in_millis.saturating_sub_unsigned(micros_before_start / 1_000))
-}
-
-/// The due time that the check which began at `start` belongs to. It is shortly before `start` for
-/// a scheduled check, and after `start` for an early one.
-fn due_time_of_check(start: NodeTime, row: &Row, interval: Duration) -> NodeTime {
-    // A scheduled check starts a moment after its due time, so search from shortly before the
-    // start. With a short interval, go back by at most half of it.
-    let just_before_start = before(start, START_DELAY_MAX.min(interval / 2));
-    due_after(just_before_start, row, interval)
 }
 
 /// The earliest time at which a dead or suspected `owner` may have stopped checking: when it sent
@@ -98,15 +83,6 @@ fn earliest_failure_of(cx: &Context<'_>, owner: &Arc<str>) -> NodeTime {
     };
     let sent_at = before(cx.clock.node(received_at), TRANSIT);
     sent_at.max(limit)
-}
-
-/// Whether this node has itself started the check that was `due`, for example as a standby.
-fn was_run_here(cx: &Context<'_>, active: &ActiveCheck, due: NodeTime) -> bool {
-    // The clock may have been adjusted slightly since the check started.
-    let tolerance = TRANSIT;
-    active
-        .last_started()
-        .is_some_and(|started| started + tolerance >= cx.clock.time(due))
 }
 
 impl UncheckedPeriod {
@@ -167,61 +143,26 @@ impl UncheckedPeriod {
         }
 
         let now = cx.clock.node(cx.now);
-        let (interval, _timeout) = row.interval_and_timeout();
+        let (interval, timeout) = row.interval_and_timeout();
         let next_due = due_after(now, row, interval);
         let last_due = NodeTime(next_due.0.checked_sub(micros(interval))?);
 
         let is_next_about_to_start = next_due.0 - now.0 <= micros(TICK);
-        if is_next_about_to_start || was_run_here(cx, active, last_due) {
+        // This node may have run the check as a standby. The clock may have been adjusted slightly since.
+        let is_last_due_check = |started: Time| started + TRANSIT >= cx.clock.time(last_due);
+        let was_run_here = || active.last_started().is_some_and(is_last_due_check);
+        if is_next_about_to_start || was_run_here() || last_due > self.until {
             return None;
         }
-
-        self.needs_making_up(cx, row, last_due, streak_age)
-            .then_some(last_due)
-    }
-
-    /// Whether this period may have cost the check that was due at `last_due`, or its result.
-    fn needs_making_up(
-        self,
-        cx: &Context<'_>,
-        row: &Row,
-        last_due: NodeTime,
-        streak_age: Option<Duration>,
-    ) -> bool {
-        let was_due_after_period = last_due > self.until;
-        if was_due_after_period {
-            return false;
-        }
-        let was_due_in_period = last_due > self.from;
-        if was_due_in_period {
-            return true;
+        if last_due > self.from {
+            return Some(last_due);
         }
 
-        // The check was due before the period, so only its result can have been lost. That matters
-        // only if the next check is far off.
-        let (interval, _timeout) = row.interval_and_timeout();
-        interval > DELAY_MAX && self.may_result_be_lost(cx, row, last_due, streak_age)
-    }
-
-    /// Whether the previous owner may have failed before it reported the result of a target's last
-    /// check, as a streak or a status. That check was due at `last_due`. `streak_age` is the age of
-    /// the last streak that the previous owner sent.
-    fn may_result_be_lost(
-        self,
-        cx: &Context<'_>,
-        row: &Row,
-        last_due: NodeTime,
-        streak_age: Option<Duration>,
-    ) -> bool {
-        // The report can take one timeout for the check, and another for the votes of the peers
-        // that confirm a failure.
-        let (_interval, timeout) = row.interval_and_timeout();
+        // The check was due before the period, so only its result can have been lost, which matters
+        // only if the next check is far off. The report can take one timeout for the check, and
+        // another for the votes. A streak that was sent after `last_due` is that report.
         let report_deadline = after(last_due, timeout * 2 + REPORT_TAKES);
-        let earliest_owner_failure = self.from;
-        let may_have_failed_before_report = earliest_owner_failure < report_deadline;
-
-        // A streak that was sent after `last_due` is the report of that check.
         let was_reported = streak_age.is_some_and(|age| is_newer_than_last_due(cx, row, age));
-        may_have_failed_before_report && !was_reported
+        (interval > DELAY_MAX && self.from < report_deadline && !was_reported).then_some(last_due)
     }
 }

@@ -1,9 +1,4 @@
-//! Sends changed streaks to other nodes and saves them to disk.
-//!
-//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
-//! - A changed streak is *dirty* until it is *flushed*, which means saved and sent.
-//! - A target's *standbys* are the nodes that would take it over. In a *handover*, a former owner
-//!   keeps checking it for a while.
+//! Sends changed [`Streaks`](super::Streaks) to other nodes and saves them to disk.
 
 use std::sync::Arc;
 
@@ -18,15 +13,6 @@ use crate::targets::encoding::SavedStreak;
 use crate::targets::{ActiveCheck, Counters, Role, Row};
 use crate::timing::{SAVE_AFTER, TICK};
 use crate::verdicts::Verdicts;
-
-/// Whether a former owner must send its streak to the new owner, who lacks the result of its last
-/// check.
-fn is_owed_to_new_owner(active: &ActiveCheck) -> bool {
-    // A streak can also be empty because this node has lost its network and discarded its failures.
-    // Sending that would erase failures on the new owner that may be real.
-    let is_empty_without_proof = active.counters.is_at_rest() && !active.confirms_status;
-    active.owes_streak && !is_empty_without_proof
-}
 
 impl Scheduler {
     /// Schedules a target's streak to be sent or saved within [`TICK`].
@@ -75,8 +61,7 @@ impl Scheduler {
         }
     }
 
-    /// Resends failure streaks to one member that may have lost them, such as in a restart. Skips
-    /// the streaks that are quick to count again, and handles only as many as one turn allows.
+    /// Resends streaks to one member, as many as one turn allows.
     pub(in crate::schedule) fn continue_repeats(&mut self, cx: &mut Context<'_>) {
         let Some((member, resume_at)) = self.streaks.repeats.pop_first() else {
             return;
@@ -130,8 +115,11 @@ impl Scheduler {
         let active = &mut cx.active[slot.index()];
         let has_changed = std::mem::take(&mut active.is_streak_dirty);
         let is_owner = active.role == Role::Owner;
-        let must_send = has_changed && (is_owner || is_owed_to_new_owner(active));
-        if !must_send {
+        // A streak can also be empty because this node has lost its network and discarded its failures.
+        // Sending that would erase failures on the new owner that may be real.
+        let is_empty_without_proof = active.counters.is_at_rest() && !active.confirms_status;
+        let is_owed_to_new_owner = active.owes_streak && !is_empty_without_proof;
+        if !has_changed || !(is_owner || is_owed_to_new_owner) {
             return;
         }
 
@@ -205,8 +193,6 @@ impl Scheduler {
         self.write_streak(cx, row, &status, active.counters, onset);
     }
 
-    /// Requests a disk write of a target's streak, together with the `status` that the streak
-    /// belongs to.
     pub(super) fn write_streak(
         &mut self,
         cx: &Context<'_>,
@@ -229,7 +215,6 @@ impl Scheduler {
         self.effects.push_back(Effect::Write(write));
     }
 
-    /// Removes a target's streak from the disk.
     pub(in crate::schedule) fn delete_saved_streak(&mut self, name: &str) {
         if let Some(name) = self.streaks.saved.take(name) {
             let write = Write::Remove(Key::Status(name));
@@ -237,7 +222,6 @@ impl Scheduler {
         }
     }
 
-    /// Removes the saved streaks of all targets that are no longer defined.
     pub(crate) fn delete_undefined_streaks(&mut self, cx: &mut Context<'_>) {
         let saved = self.streaks.saved.iter();
         let undefined = saved.filter(|name| cx.known(name).is_none());

@@ -1,19 +1,9 @@
-//! Keeps the streaks from other nodes or from the disk, and continues them when this node checks
-//! their targets.
-//!
-//! - A *streak* consists of the consecutive results that have not changed a target's status yet.
-//! - A target that this node checks has its streak in its [`Counters`]. A [`Streak`] is the form
-//!   that is sent. A streak is *kept* while this node holds it in memory for a later takeover, and
-//!   *saved* while it is on disk.
-//! - A streak is *at rest* if it is empty. Its *onset* has the times of the last pass and the first
-//!   failure.
-//! - A streak belongs to one status, which the number of its *transition* identifies.
-//! - An *active standby* checks a target that it does not own, for example because the owner may be
-//!   dead.
+//! Keeps the [`Streaks`](super::Streaks) from other nodes or from the disk, and continues them when
+//! this node checks their targets.
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Wall};
+use base::{Duration, Slot, Time};
 use model::{Onset, Rule, State};
 
 use super::{KEPT_MAX, KeptStreak, current_streak, interval_of, streak_of, takes_long_to_recount};
@@ -21,7 +11,7 @@ use crate::cluster::Streak;
 use crate::context::Context;
 use crate::schedule::{Effect, Scheduler};
 use crate::targets::encoding::SavedStreak;
-use crate::targets::{ActiveCheck, Counters, Row};
+use crate::targets::{Counters, Row};
 use crate::timing::{DELAY_MAX, RECHECK};
 
 /// Whether a check has passed on this node that is not known to precede the last pass in another node's `onset`.
@@ -36,21 +26,6 @@ fn may_have_passed_later(cx: &Context<'_>, slot: Slot, onset: Option<Onset>) -> 
     }
 }
 
-/// Whether `received` has more failures than this node has counted, and they are still current. A
-/// pass ends a streak, so they are outdated if a check here may have passed after they began.
-fn has_more_current_failures(cx: &Context<'_>, slot: Slot, received: &Streak) -> bool {
-    let may_be_outdated = may_have_passed_later(cx, slot, received.onset);
-    received.failures > cx.active[slot.index()].counters.failures && !may_be_outdated
-}
-
-/// Whether the sender of `received` has seen the target pass, and this node's failures are all
-/// inherited. Another node's pass does not end the failures of this node's own checks.
-const fn ends_inherited_failures(active: &ActiveCheck, received: &Streak) -> bool {
-    let has_own_failure = active.has_failed;
-    let has_only_inherited_failures = active.has_failures() && !has_own_failure;
-    received.failures == 0 && has_only_inherited_failures
-}
-
 /// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
 fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     let mut counters = Counters::new(state);
@@ -58,15 +33,6 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     counters.successes = streak.successes.min(rule.rise - 1);
     counters.window = streak.window;
     counters
-}
-
-/// Updates the *onset*, the record of when a target began to fail, if both this node and the sender
-/// of `received` have one. Keeps the last pass and the first failure that either has seen.
-fn merge_onsets(cx: &mut Context<'_>, slot: Slot, received: &Streak) {
-    if let (Some(own), Some(other)) = (cx.active.onsets.get_mut(&slot), received.onset) {
-        own.passed_at = own.passed_at.max(other.passed_at);
-        own.failed_at = own.failed_at.min(other.failed_at);
-    }
 }
 
 /// Replaces this node's count with the owner's streak, if this node checks a target with retries
@@ -94,30 +60,6 @@ fn adopt_retries_of_owner(cx: &mut Context<'_>, slot: Slot, received: &Streak) {
     };
 }
 
-/// How long ago a streak was saved, which tells whether other nodes may have newer results. A
-/// standalone node has no peers, so its streaks do not age.
-fn age_of_saved_streak(cx: &Context<'_>, saved_at: Option<Wall>) -> Duration {
-    match saved_at {
-        Some(saved_at) if !cx.is_alone => {
-            // If the clock was set back, `saved_at` is in the future. That difference counts too.
-            Duration::from_millis(cx.wall().0.abs_diff(saved_at.0))
-        }
-        _ => Duration::ZERO,
-    }
-}
-
-/// The age of the last result in a streak that has just arrived. `slot` is `None` if the target is
-/// not defined here.
-///
-/// If the sender is in the middle of a check, the last result is one interval old. Should the
-/// sender die now, that age shows the next owner that the running check must be repeated.
-fn age_of_received_streak(cx: &Context<'_>, slot: Option<Slot>, streak: &Streak) -> Duration {
-    match slot {
-        Some(slot) if streak.is_checking => interval_of(cx.row(slot)),
-        _ => Duration::ZERO,
-    }
-}
-
 impl Scheduler {
     /// Keeps a streak that was read from the disk at boot, until this node starts to check the
     /// target. `transition` identifies the status that the streak belongs to.
@@ -138,7 +80,12 @@ impl Scheduler {
             return false;
         }
 
-        let age_on_arrival = age_of_saved_streak(cx, saved.at);
+        // The age tells whether peers may have newer results, so without peers a streak does not age.
+        // If the clock was set back, `at` is in the future. That difference counts too.
+        let age_on_arrival = match saved.at {
+            Some(at) if !cx.is_alone => Duration::from_millis(cx.wall().0.abs_diff(at.0)),
+            _ => Duration::ZERO,
+        };
         let kept = KeptStreak {
             streak,
             since: cx.now,
@@ -150,9 +97,7 @@ impl Scheduler {
         true
     }
 
-    /// Handles a streak from another node, which is or was the target's owner. If this node owns
-    /// the target, the streak is merged into its counters. Otherwise it is kept in case this node
-    /// takes the target over, and its copy on disk is updated.
+    /// Handles a streak from another node, which is or was the target's owner.
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.slot_of(&streak.target);
         if let Some(slot) = slot
@@ -166,7 +111,12 @@ impl Scheduler {
             adopt_retries_of_owner(cx, slot, &streak);
         }
 
-        let age = age_of_received_streak(cx, slot, &streak);
+        // If the sender is in the middle of a check, its last result is one interval old. Should the
+        // sender die now, that age shows the next owner that the running check must be repeated.
+        let age = match slot {
+            Some(slot) if streak.is_checking => interval_of(cx.row(slot)),
+            _ => Duration::ZERO,
+        };
         self.keep_streak(streak.clone(), cx.now, age);
         self.save_or_delete_received_streak(cx, &streak);
     }
@@ -179,9 +129,15 @@ impl Scheduler {
             return;
         }
 
-        let replaces_own_streak = has_more_current_failures(cx, slot, received)
-            || ends_inherited_failures(&cx.active[slot.index()], received);
-        if replaces_own_streak {
+        let active = &cx.active[slot.index()];
+        // A pass ends a streak, so the failures are outdated if a check here may have passed since.
+        let has_more_failures = received.failures > active.counters.failures
+            && !may_have_passed_later(cx, slot, received.onset);
+        // Another node's pass ends inherited failures, but not those of this node's own checks.
+        let ends_inherited_failures =
+            received.failures == 0 && active.has_failures() && !active.has_failed;
+
+        if has_more_failures || ends_inherited_failures {
             let active = &mut cx.active[slot.index()];
             active.counters = counters_of(received, active.counters.state, active.rule);
             if let Some(onset) = received.onset {
@@ -189,16 +145,25 @@ impl Scheduler {
             }
             self.streak_changed(cx, slot);
             self.retry_after_takeover(cx, slot);
-        } else {
-            merge_onsets(cx, slot, received);
+        } else if let (Some(own), Some(other)) = (cx.active.onsets.get_mut(&slot), received.onset) {
+            own.passed_at = own.passed_at.max(other.passed_at);
+            own.failed_at = own.failed_at.min(other.failed_at);
         }
     }
 
-    /// Updates the disk after another node has sent a streak: saves the streak if it is worth
-    /// saving, and otherwise deletes the target's saved streak.
+    /// Saves a received streak if losing it in a restart would noticeably delay an alert, and
+    /// otherwise deletes the target's saved streak.
     fn save_or_delete_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
         let row = cx.slot_of(&streak.target).map(|slot| cx.row(slot));
-        let Some(row) = row.filter(|row| self.is_received_streak_worth_saving(row, streak)) else {
+        let is_worth_saving = |row: &&Row| {
+            // Only streaks in `kept` expire, so any other streak would stay on disk for ever.
+            let will_expire = self.streaks.kept.contains_key(row.name());
+            let can_lead_to_alert = streak.transition == row.transition() && !row.is_outage();
+            will_expire
+                && can_lead_to_alert
+                && takes_long_to_recount(interval_of(row), streak.failures)
+        };
+        let Some(row) = row.filter(is_worth_saving) else {
             self.delete_saved_streak(&streak.target);
             return;
         };
@@ -209,20 +174,6 @@ impl Scheduler {
         }
         let counters = counters_of(streak, row.state(), row.scheduled().rule);
         self.write_streak(cx, row, &row.status(), counters, streak.onset);
-    }
-
-    /// Whether a received streak belongs on disk, because losing it in a restart would noticeably
-    /// delay an alert.
-    fn is_received_streak_worth_saving(&self, row: &Row, streak: &Streak) -> bool {
-        // Only streaks in `kept` expire, so any other streak would stay on disk for ever.
-        let will_expire = self.streaks.kept.contains_key(row.name());
-        if !will_expire {
-            return false;
-        }
-
-        let is_about_current_status = streak.transition == row.transition();
-        let can_lead_to_alert = is_about_current_status && !row.is_outage();
-        can_lead_to_alert && takes_long_to_recount(interval_of(row), streak.failures)
     }
 
     #[cfg(test)]
@@ -255,7 +206,10 @@ impl Scheduler {
     /// verdict needs one more check, so this node runs that soon instead of in an hour.
     pub(in crate::schedule) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
-        let reported_failures = self.take_kept_failures(row);
+        let reported_failures = match self.streaks.kept.remove(row.name()) {
+            Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
+            _ => 0,
+        };
 
         let active = &cx.active[slot.index()];
         if active.counters.is_at_rest() {
@@ -278,24 +232,13 @@ impl Scheduler {
         self.streak_changed(cx, slot);
     }
 
-    /// Removes a target's kept streak, and returns its number of failures. Returns 0 if there is
-    /// none, or if it belongs to another status.
-    fn take_kept_failures(&mut self, row: &Row) -> u16 {
-        match self.streaks.kept.remove(row.name()) {
-            Some(kept) if kept.streak.transition == row.transition() => kept.streak.failures,
-            _ => 0,
-        }
-    }
-
     /// Requests a check outside the schedule, but at least [`RECHECK`] after this node's last one.
     fn recheck(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let last_started = cx.active[slot.index()].last_started();
         match last_started.map(|started| started + RECHECK) {
-            // It is too soon, so set a timer for the check.
             Some(earliest) if earliest > cx.now => {
                 self.effects.push_back(Effect::Retry(slot, earliest))
             }
-            // Queue the check now.
             _ => self.catch_up(cx.active, slot),
         }
     }
