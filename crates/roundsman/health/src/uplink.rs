@@ -1,10 +1,7 @@
 //! Decides whether a failed check is evidence against its target, or against this node's network.
 //!
-//! A check travels a *path*. Any other host that responds on the same path proves it. Timeouts are
-//! inconclusive only while several hosts on a path are silent and none responds. `uplink/path.rs` applies
-//! that rule to one path. This file finds the path that decides, and `uplink/servers.rs` places the sinks,
-//! peers and servers of `node.uplink` on their paths. `uplink/indirect.rs` consults name servers and hosts
-//! beyond the link. `docs/internals/evidence.md` has the reasons.
+//! `uplink/path.rs` has the rule for one [`Path`], and this file finds the path that decides.
+//! `docs/internals/evidence.md` has the reasons.
 
 mod avoided;
 mod host;
@@ -63,7 +60,6 @@ pub(crate) const fn is_outward(id: PathId) -> bool {
     id >= PUBLIC
 }
 
-/// An input of [`Uplink::handle`].
 #[derive(Debug)]
 pub(crate) enum Input {
     Subnets(Vec<Subnet>),
@@ -87,7 +83,6 @@ pub(crate) enum Input {
     Tick,
 }
 
-/// An output of [`Uplink::poll`].
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Output {
     /// Contact a witness, at this address if an earlier attempt of the test has found it.
@@ -102,7 +97,8 @@ pub(crate) enum Output {
     Avoid(Avoided),
 }
 
-/// The state of this node's network paths.
+/// The state of this node's network paths. *The uplink* is its connection to the network as a
+/// whole: the [outermost](Self::outermost) paths, beyond which no host is known.
 #[derive(Debug, Default)]
 pub(crate) struct Uplink {
     subnets: Vec<Subnet>,
@@ -332,7 +328,6 @@ impl Uplink {
         self.outermost().filter(|it| !self.is_lost || it.is_cut())
     }
 
-    /// The paths beyond which no host is known. They are "the uplink".
     pub(crate) fn outermost(&self) -> impl Iterator<Item = &Path> + Clone {
         let depth = |it: &Path| it.id.min(PUBLIC) / 2;
         let known = self.paths.values().filter(|it| it.has_hosts());

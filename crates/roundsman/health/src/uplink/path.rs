@@ -73,6 +73,9 @@ struct Inquiry {
     last_round: Option<Time>,
 }
 
+/// The way that a check travels: a proxy, or an address family on the link, behind a gateway or to
+/// the internet. Any [`Witness`] that responds *proves* the path. It is *lost*, and its timeouts
+/// are inconclusive, only while several hosts on it are silent and none responds.
 #[derive(Debug, Default)]
 pub(crate) struct Path {
     pub(super) id: PathId,
@@ -129,10 +132,12 @@ impl Path {
         let started = (attempt.since < self.counts_from).then_some(attempt.started);
         let since = attempt.since.max(started.unwrap_or_default());
         let is_genuine = is_refusal && (!has_server || self.responded >= Some(since));
-        match () {
-            () if is_explained => Some(Proof::Missing),
-            () if is_genuine => Some(Proof::Given),
-            () => self.prove_since(since, !is_refusal),
+        if is_explained {
+            Some(Proof::Missing)
+        } else if is_genuine {
+            Some(Proof::Given)
+        } else {
+            self.prove_since(since, !is_refusal)
         }
     }
 

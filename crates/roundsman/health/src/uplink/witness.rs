@@ -1,7 +1,4 @@
-//! One host that can prove a path, and its test.
-//!
-//! A link that loses half of its packets still delivers some, so one response proves nothing. A test
-//! contacts the host repeatedly, and passes if at most one attempt needs a retransmission.
+//! Tests one [`Witness`] of a path.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -58,6 +55,10 @@ struct Test {
     has_response: bool,
 }
 
+/// A host whose response proves a [`Path`](super::Path): a sink, a peer, a server or a target.
+///
+/// A link that loses half of its packets still delivers some, so one response proves nothing. A
+/// *test* contacts the host repeatedly, and passes if at most one attempt needs a retransmission.
 #[derive(Debug, Default)]
 pub(crate) struct Witness {
     pub(crate) contact: Contact,
