@@ -1,4 +1,5 @@
-//! The component that turns the results of checks into statuses.
+//! Turns the results of checks into statuses. It does not know when checks start or who is
+//! notified.
 //!
 //! Suppose that a shop with `fall: 3` times out for the third time in a row:
 //!
@@ -7,22 +8,7 @@
 //! 3. `votes.rs` asks peers to probe the shop too, and they answer in `votes/voter.rs`.
 //! 4. If they agree, `status.rs` writes `down`.
 //!
-//! Later, `recovery.rs` decides whether a pass may end the outage. Start reading at
-//! [`Verdicts::count`], and drain [`Verdicts::poll`] after every call. This module does not know
-//! when checks start or who is notified.
-//!
-//! - A *slot* is a target's index on this node. The *agent* runs the probes.
-//! - A target's *owner* is the node that checks it and writes its status.
-//! - A *streak* is a run of results that has not changed the status yet: `fall` failures make a
-//!   target down, and `rise` passes make it up again. A *verdict* is the decision that ends it.
-//! - An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure.
-//! - A check is *inconclusive* if it neither passes nor fails. A node that gets no other results
-//!   *yields* the target to the next node (`yields.rs`). If no node gets any, the target has a
-//!   *gap* (`coverage.rs`).
-//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. The *uplink* tracks
-//!   which of this node's paths work.
-//! - A *watermark* is a time since which an owner has checked all its targets of one interval, with
-//!   no verdict pending. Owners send their watermarks to their peers.
+//! Start reading at [`Verdicts::count`], and drain [`Verdicts::poll`] after every call.
 
 mod amend;
 mod cause;
@@ -124,7 +110,9 @@ pub(crate) enum Effect {
     Avoid(Avoided),
 }
 
-/// Turns the results of checks into statuses.
+/// Reaches *verdicts*. A verdict is the decision to change a target's state, which ends a
+/// [streak](crate::targets::Counters). It is *pending* from the streak's first result until the
+/// status is written. To *declare* a state is to write it to the store.
 #[derive(Debug, Default)]
 pub(crate) struct Verdicts {
     uplink: Uplink,
@@ -171,10 +159,6 @@ impl Verdicts {
     }
 
     /// Does the periodic work. Call it once a second.
-    ///
-    /// Tells the uplink who the peers are, decides the failures that have waited too long for a
-    /// test of their path, and reviews whether this node is cut off from its peers. Then repeats
-    /// the checks and evaluations that had no result.
     pub(crate) fn retry(&mut self, cx: &mut Context<'_>) {
         let peers = cx.members().peer_addresses();
         self.uplink.handle(cx.now, uplink::Input::Peers(peers));
@@ -198,7 +182,6 @@ impl Verdicts {
         self.writes.stop_awaiting_peer(slot);
     }
 
-    /// Forgets the inconclusive checks of a target that this node no longer checks.
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
         self.evidence.forget(slot);
         self.extra_passes.remove(&slot);
@@ -218,7 +201,6 @@ impl Verdicts {
         self.uplink.handle(cx.now, uplink::Input::Forget(slot));
     }
 
-    /// How many times in a row this node was outvoted on a target.
     pub(crate) fn times_outvoted(&self, slot: Slot) -> u8 {
         self.voting.times_outvoted(slot)
     }

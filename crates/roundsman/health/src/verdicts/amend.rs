@@ -1,19 +1,9 @@
 //! Changes the votes or remarks of a stored status, while the target's state stays as it is.
 //!
 //! An *amendment* rewrites the status with the same transition number, so it causes no event and
-//! loses against any concurrent transition. There are three occasions:
-//!
-//! - Before a target's *owner*, the node that checks it, writes `down`, it asks other nodes to
-//!   check too, in a *vote round*. The round is decided as soon as it has a majority. A *late vote*
-//!   arrives afterwards, and is added so that users see each voter's result.
-//! - If the voters see the target pass, the owner is *outvoted*, and the status is marked as
-//!   *contested*. The mark is removed when the owner's check passes too.
-//! - When a maintenance window, a silence or a dependency's outage has ended, the owner stores that
-//!   time in the status as `resumed`, once it has acted on the end.
-//!
-//! [`Verdicts::discount_job_failure`] sets `resumed` too, but may need a transition. A *job* is a
-//! program that sends heartbeats to a `push` target. An *outage* is the state `down`, or `unknown`
-//! because too few voters have confirmed a failure (an *unconfirmed* outage).
+//! loses against any concurrent transition. It adds the votes that arrive after their [`VoteRound`]
+//! was decided, so that users see each voter's result, removes the mark `contested`, or sets
+//! [`Resumed`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -126,8 +116,7 @@ impl Verdicts {
 
         // An unconfirmed outage has the state `unknown` too, but still needs a transition to end.
         let mut status = self.newest_status(cx, slot);
-        let needs_transition = status.state != State::Unknown || status.is_outage();
-        if needs_transition {
+        if status.state != State::Unknown || status.is_outage() {
             status = after_transition(&status, State::Unknown, cx.wall(), Reason::None);
         }
 
@@ -149,7 +138,6 @@ impl Verdicts {
         }
     }
 
-    /// Stores the votes that have arrived after their round was decided.
     pub(super) fn add_late_votes(
         &mut self,
         cx: &mut Context<'_>,
@@ -194,8 +182,7 @@ impl Verdicts {
         }
 
         // A `down` that one node declared alone is reviewed in a new vote round instead.
-        let was_declared_alone = entry.sole_voter().is_some();
-        if was_declared_alone {
+        if entry.sole_voter().is_some() {
             return;
         }
 

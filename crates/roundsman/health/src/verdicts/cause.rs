@@ -1,10 +1,4 @@
-//! Describes why a target has a *gap*: a time in which no node can check it. The alert about the
-//! gap shows this cause.
-//!
-//! A check is *inconclusive* if it neither passes nor fails, for example because this node's own
-//! network is down. A *path* is the way that a check travels, such as a proxy or the route to a
-//! private network. The *uplink* is this node's connection to the network as a whole. A target's
-//! *owner* is the node that checks it.
+//! Describes why a target cannot be checked, for the alert about its gap.
 
 use std::sync::Arc;
 
@@ -12,7 +6,7 @@ use base::Duration;
 use model::InconclusiveReason;
 use model::alerting::{AlertReason, LostPath};
 
-/// The maximum number of characters in a cause's detail.
+/// In characters.
 const DETAIL_MAX: usize = 200;
 
 /// The detail of the gaps on a node that has an uplink, but receives nothing from its peers.
@@ -24,7 +18,9 @@ pub(crate) fn is_cut_off_detail(detail: Option<&str>) -> bool {
     detail == Some(NO_PEER)
 }
 
-/// Why a target cannot be checked.
+/// Why a target has a *gap*: a time in which no node gets a result for it, because its checks are
+/// *inconclusive* (they neither pass nor fail) or do not run. Without an alert about the gap, the
+/// target would keep showing its last state, and an outage would go unnoticed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cause {
     /// The part that is the same for all targets with this cause.
@@ -61,7 +57,6 @@ impl Cause {
         Self::new(AlertReason::NO_LIVE_NODE, detail)
     }
 
-    /// This node has lost its uplink.
     pub(super) fn lost_uplink() -> Self {
         Self::of(InconclusiveReason::NothingAnswers, None)
     }

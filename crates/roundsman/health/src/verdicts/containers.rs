@@ -1,11 +1,5 @@
-//! Keeps what the checks of a container have seen, between checks and across restarts of the node.
-//!
-//! A container may crash and restart between two checks. A check can notice that only by comparing
-//! with what earlier checks have seen. That memory is the target's [`Watch`]: each check is given
-//! one, and returns the updated one in its [`Report`].
-//!
-//! [`Watch`] has the rules. This module stores it, and enters crashes in the target's history. The
-//! *owner* is the node that checks the target, and a *transition* is an entry in that history.
+//! Stores each container's [`Watch`] between checks and across restarts, and enters its crashes in
+//! the target's history. A check notices a crash and restart only by comparing with earlier checks.
 
 use base::{Slot, Time};
 use model::container::{Report, Watch};
@@ -35,8 +29,7 @@ impl Verdicts {
         watch
     }
 
-    /// Saves what a check has learned about a container (its [`Watch`]) for the next check, and
-    /// records a crash if the check has found one. Does nothing unless this node owns the target.
+    /// Saves a check's [`Watch`] for the next check, and records any crash that it has found.
     pub(crate) fn store_container_watch(
         &mut self,
         cx: &mut Context<'_>,

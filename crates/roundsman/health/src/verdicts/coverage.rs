@@ -1,24 +1,7 @@
-//! Decides whether a target has a *gap*, a time in which no node can check it, and finds the cause.
+//! Decides whether a target has a gap, and finds its [`Cause`]. Start at [`Verdicts::gap_cause`].
 //!
-//! Without an alert about the gap, such a target would keep showing its last state, and an outage
-//! would go unnoticed. Start at [`Verdicts::gap_cause`]. What this node can know depends on the
-//! target's *owner*, the node that checks it:
-//!
-//! - If this node is the owner, it sees the results itself. A check that neither passes nor fails
-//!   is *inconclusive*. The owner then *yields* the target: it passes it on to the next node.
-//! - If a peer is the owner, this node relies on the peer's *watermarks*, which state since when
-//!   the peer has checked all its targets. A target is *stale* if no recent watermark covers it,
-//!   and an owner is *late*, or overdue, if a watermark is so old that all its targets are stale.
-//! - A target with `each` has one hidden target per zone, a *per-zone check*, and an *overall*
-//!   state that combines them. It has a gap if no per-zone check has a useful result.
-//!
-//! This node is *cut off* if it receives too little from its peers to know their results. Its
-//! *uplink* is its connection to the network as a whole, and a *path* is the way to a part of it. A
-//! target is overridden as `unknown` while its zones have no live node. An *outage* is the state
-//! `down`, or `unknown` because too few voters have confirmed a failure.
-//!
-//! The alerts ask for a target's gap whenever it may have changed. In a *review*, which
-//! [`Effect::AllGapsChanged`] requests, they ask for that of every target.
+//! The owner sees the results itself, and other nodes rely on its watermarks. The alerts ask for a
+//! target's gap whenever it may have changed, and in a *review* for that of every target.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -184,8 +167,7 @@ impl Coverage {
         view.is_stale(row, last_check_age) && view.is_stale_remotely(row, cx.now, || cx.wall())
     }
 
-    /// Handles a peer's report of a target's failures in a row (a `streak`). Remembers how long the
-    /// target has been failing, if it is still `up`.
+    /// Remembers how long a peer's target has been failing, if it is still `up`.
     ///
     /// For example, a shop fails from 10:00, and the peer dies before it can declare the shop down.
     /// The shop then counts as unchecked since 10:00, so the alert about that is sent sooner.
@@ -205,7 +187,6 @@ impl Coverage {
         }
     }
 
-    /// Returns how long a target has been failing, according to the peer that owns the target.
     pub(super) fn failing_for_according_to_owner(
         &self,
         cx: &Context<'_>,
@@ -245,7 +226,6 @@ impl Coverage {
 }
 
 impl Verdicts {
-    /// Returns why no node can check a target (the cause of its *gap*), for the alert about that.
     /// Returns `None` if the target has no gap.
     pub(crate) fn gap_cause(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let mut cause = self.detect_gap(cx, slot)?;
@@ -267,8 +247,6 @@ impl Verdicts {
         Some(cause)
     }
 
-    /// Returns why no node gets results for a target. Returns `None` if the target has results, or
-    /// is paused and needs none.
     fn detect_gap(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         if Defect::LostZoneIsSilent.is_in(cx.defect) {
             return None;
@@ -279,8 +257,7 @@ impl Verdicts {
             return None;
         }
 
-        let lacks_live_node = cx.is_overridden_as_unknown(slot);
-        if lacks_live_node {
+        if cx.is_overridden_as_unknown(slot) {
             // The nodes in the target's zones may only seem dead because this node is disconnected.
             if self.uplink.is_disconnected() {
                 return Some(Cause::lost_uplink());
@@ -300,7 +277,6 @@ impl Verdicts {
         self.yields.cause_with_chain(cx.now, slot, cause)
     }
 
-    /// Why a target's current owner delivers no results, or `None` if nothing suggests that.
     fn gap_cause_at_current_owner(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
         let own_inconclusive_cause = self.yields.cause(slot).cloned();
         if cx.is_yielded_by_all(slot) {
@@ -314,8 +290,7 @@ impl Verdicts {
         }
     }
 
-    /// Returns why a target that is checked from each zone has no usable result from any zone.
-    /// Returns `None` if one zone has such a result.
+    /// The gap of a target that is checked from each zone; `None` if one zone has a usable result.
     fn gap_cause_in_all_zones(
         &self,
         cx: &Context<'_>,
@@ -332,7 +307,6 @@ impl Verdicts {
                 continue;
             }
 
-            // If even one zone has no gap, the target has none.
             causes.push(self.gap_cause(cx, check)?);
         }
 

@@ -1,18 +1,8 @@
-//! Finds the dependencies of a target that may be about to go down.
+//! Finds the dependencies (`depends_on`) of a target that may be about to go down.
 //!
-//! A target lists its *dependencies* in `depends_on`, and is their *dependent*. The outage of a
-//! dependency suppresses the alerts of its dependents. Suppose that a shop depends on a router, and
-//! the router dies. The shop may be found down first. Its alert then waits briefly for the verdict
-//! on the router, so that the user gets one alert about the cause instead of two.
-//!
-//! - An *outage* is the state `down`, or a failure that too few nodes could confirm. Its [`Onset`]
-//!   has the times of the target's last pass and first failure.
-//! - A target's *owner* is the node that checks it. The shop and the router may have different
-//!   owners.
-//! - A target that is checked from each zone has no probe of its own. It has one *per-zone check*
-//!   for each zone, each with its own *slot* (index) and status.
-//! - A *gap* is a time in which a target cannot be checked. A *job* is a target that sends
-//!   heartbeats instead of being probed.
+//! Suppose that a shop depends on a router, and the router dies. The shop may be found down first.
+//! Its alert then waits briefly for the verdict on the router, which may have another owner, so
+//! that the user gets one alert about the cause instead of two.
 
 use base::{Slot, Wall};
 use model::alerting::after;
@@ -33,7 +23,6 @@ impl Verdicts {
     /// gap. A Docker daemon that stops takes its containers with it, so the failures of their ports
     /// belong to the alert about the daemon.
     pub(super) fn gap_of_container(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
-        // Only a target that is restricted to one node qualifies.
         cx.row(slot).locations()?.node()?;
 
         let mut containers = dependencies(cx, slot);
@@ -59,7 +48,10 @@ impl Verdicts {
     /// Whether the alert of a target that has just gone down must wait, because one of its dependencies may
     /// be about to go down too and would then suppress the alert.
     pub(crate) fn awaits_dependency(&self, cx: &Context<'_>, row: &OpenRow) -> bool {
-        if !is_within_dependency_wait(cx.wall(), row.status.since) {
+        // A peer's wrong clock can date the outage in the future, which would make the wait too long.
+        let down_since = row.status.since;
+        let is_date_plausible = down_since <= after(cx.wall(), CLOCK_TOLERANCE);
+        if !is_date_plausible || cx.wall() >= after(down_since, DEPENDENCY_WAIT) {
             return false;
         }
 
@@ -76,11 +68,8 @@ impl Verdicts {
             .any(|dependency| self.may_go_down(cx, dependency, row, onset))
     }
 
-    /// Whether a dependency, such as a router, may yet go down and explain the outage of
-    /// `dependent`, such as a shop behind that router.
-    ///
-    /// `dependency` is the slot of the dependency, or of its check in one zone. `onset` says when
-    /// the dependent last passed and first failed.
+    /// Whether `dependency`, which may be a check in one zone, may yet go down and explain the
+    /// outage of `dependent`, which began at `onset`.
     fn may_go_down(
         &self,
         cx: &Context<'_>,
@@ -95,7 +84,6 @@ impl Verdicts {
             return dependency_row.since() >= onset.passed_at;
         }
 
-        // The dependency is already failing, here or on the peer that owns it.
         let dependency_results = &cx.active[dependency.index()];
         let is_failing_here = dependency_results.has_failures()
             || dependency_results.counters.state == model::State::Down;
@@ -123,13 +111,6 @@ impl Verdicts {
         // Only failures are reported, so assume a pass once a report would have arrived.
         cx.wall() < failure_report_due(dependency_row, dependent, onset)
     }
-}
-
-/// Whether the alert of a target that has been down since `down_since` may still be delayed.
-fn is_within_dependency_wait(now: Wall, down_since: Wall) -> bool {
-    // A peer's wrong clock can date the outage in the future, which would make the wait too long.
-    let is_date_plausible = down_since <= after(now, CLOCK_TOLERANCE);
-    is_date_plausible && now < after(down_since, DEPENDENCY_WAIT)
 }
 
 /// Returns by when this node would have heard of a failure of `dependency`. The failure of

@@ -1,31 +1,8 @@
 //! Tells a target's failure from a loss of this node's own network.
 //!
 //! Suppose that a shop times out. Before this node marks it as down, it contacts its chat service.
-//! If that responds, the internet connection works and the failure counts. If that is silent too,
-//! the check is *inconclusive*: it neither passes nor fails. `docs/internals/evidence.md` has the
-//! rules, and [`Verdicts::count`] applies them.
-//!
-//! `evidence/symptoms.rs` classifies results, and `evidence/paths.rs` drives the tests.
-//!
-//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. A [`Route`] is a
-//!   path and one host on it.
-//! - A *witness* is another host on the same path: a sink (a destination for notifications), a
-//!   peer, a server or another target. A *test* of a path contacts its witnesses.
-//! - The [`Uplink`](crate::uplink::Uplink) is the state machine that runs the tests and knows which
-//!   paths work. An `Input::TestRequested` asks it for a test.
-//! - A [`Symptom`] says how this node's network could have caused a failure: by `Silence` (no
-//!   response at all), a `Stall` (a response, then packet loss), a `Refusal` (by an offline router)
-//!   or in an `Unknown` way. A failure without a symptom, such as a 404, needs no proof.
-//! - A [`Proof`] says whether a failure with a symptom counts. It is `Given` (it counts), `Missing`
-//!   (the path seems lost), `Outdated` (the path works, but perhaps did not during the check) or
-//!   `Pending` (a test must decide). A pending failure waits in `self.unproven`.
-//! - A target goes down after `fall` failures in a row. The last of them is *decisive*.
-//! - An *extra probe* runs outside the schedule, for a peer's vote or to test a witness.
-//! - A node *yields* a target that it cannot check to the next node. If no node can check it, the
-//!   target has a *gap*. A *standby* checks a target without owning it.
-//!
-//! `cx.active` holds this node's state for each target that it checks. The *agent* runs the probes.
-//! A [`Defect`] is a deliberate bug that only tests turn on.
+//! If that is silent too, the check is inconclusive. [`Verdicts::count`] gathers the facts, and
+//! [`judge()`] decides. `docs/internals/evidence.md` has the rules.
 
 mod judge;
 mod paths;
@@ -117,8 +94,7 @@ fn path_of(route: Option<Route>) -> Option<PathId> {
     route.map(|(path, _host)| path)
 }
 
-/// Returns how recent a test of this node's own network must be to show that a failed check was the
-/// target's fault. A test that started before this time does not count.
+/// When a test of the path must have started to show that a failed check was the target's fault.
 fn earliest_valid_test_start(cx: &Context<'_>, probed: &Probed) -> Time {
     let active = &cx.active[probed.slot.index()];
     let check_start = active.last_start;
@@ -175,8 +151,7 @@ fn vote_for(
 
     // A timeout says nothing while no target responds to this node, although peers reach them.
     let is_isolated = uplink.is_contradicted();
-    let may_be_own_network = symptom.is_some();
-    if is_isolated && is_timeout(result) && may_be_own_network {
+    if is_isolated && is_timeout(result) && symptom.is_some() {
         return CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
     }
     result
@@ -193,7 +168,6 @@ fn goes_down_after(active: &ActiveCheck, failures: u8) -> bool {
 }
 
 impl Verdicts {
-    /// Whether a target's last check has failed, and waits for a test of this node's network.
     pub(crate) fn awaits_proof(&self, slot: Slot) -> bool {
         self.evidence.unproven.contains_key(&slot)
     }
@@ -334,11 +308,9 @@ impl Verdicts {
         }
     }
 
-    /// Records the outcome of a probe outside the target's schedule, and returns the vote that this
-    /// node would cast for it. An inconclusive vote is an abstention.
-    ///
-    /// `adjusted_result` is `probed.result`, except that a failure is inconclusive if this node was
-    /// stalled for most of the timeout.
+    /// Records the outcome of an extra probe, and returns the vote that this node would cast for
+    /// it. `adjusted_result` is `probed.result`, except that a failure is inconclusive if this node
+    /// was stalled for most of the timeout.
     pub(super) fn judge_extra_probe(
         &mut self,
         cx: &mut Context<'_>,
@@ -346,11 +318,9 @@ impl Verdicts {
         adjusted_result: CheckResult,
     ) -> CheckResult {
         // A one-off probe is no reason to keep monitoring its network path.
-        let keep_path_for = Duration::ZERO;
-        let route = self.uplink.route(cx.now, probed, keep_path_for);
+        let route = self.uplink.route(cx.now, probed, Duration::ZERO);
         let symptom = symptom_of(probed, adjusted_result, path_of(route));
 
-        // The time of the last pass is used to estimate when the target's next outage began.
         if probed.result == CheckResult::Passed {
             self.record_extra_pass(cx, probed);
         }
@@ -365,8 +335,7 @@ impl Verdicts {
         vote_for(probed, adjusted_result, symptom, &self.uplink)
     }
 
-    /// Decides the failed checks that were waiting to learn whether this node's own network works.
-    /// Call it when a network test has finished. Requests another test for those still undecided.
+    /// Decides the waiting failures after a test has finished.
     fn reevaluate_unproven(&mut self, cx: &mut Context<'_>) {
         let waiting: Vec<Slot> = self.evidence.unproven.keys().copied().collect();
         let mut tests_needed = BTreeSet::new();

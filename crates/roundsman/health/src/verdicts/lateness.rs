@@ -1,16 +1,5 @@
-//! Finds the owners that have stopped checking their targets, or whose results do not arrive.
-//!
-//! A target's *owner* is the node that checks it. A status is written only when it changes, so an
-//! old `up` does not show that anyone still checks the target. Each owner therefore sends one
-//! *watermark* per check interval, such as "I have checked all my targets with an interval of 30 s
-//! since 12:00:00".
-//!
-//! A target is *stale* if its last known check is older than about two intervals and the timeout. A
-//! watermark is *late* if it is so old that all its targets are stale. Lateness counts only from
-//! the last time at which no watermark could be expected of the owner.
-//!
-//! A watermark's [`Basis`] says what it promises: `Settled` that the checks have left no verdict
-//! pending, and `Progress` only that they had results.
+//! Finds, from their watermarks, the owners that have stopped checking their targets, or whose
+//! results do not arrive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,11 +29,9 @@ impl Lateness {
         self.reviewed_at == now
     }
 
-    /// Finds the nodes that are late in reporting their checks. Such a report is a *watermark*: "I
-    /// have checked all my targets with this interval since 12:00."
-    ///
-    /// Returns the events to log: each change of lateness, and the age of this node's own
-    /// watermarks. `has_alert` tells whether there is already an alert about the named node.
+    /// Finds the late watermarks, and returns the events to log: each change of lateness, and the
+    /// age of this node's own watermarks. `has_alert` tells whether there is already an alert about
+    /// the named node.
     pub(super) fn review(
         &mut self,
         cx: &Context<'_>,
@@ -68,15 +55,14 @@ impl Lateness {
             let key = (owner, interval);
             let age = watermark.at.age(cx.now);
             let baseline = self.baselines.get(&key).copied();
-            let age_counted_as_lateness =
-                age_counted_as_lateness(cx, owner, age, baseline, || has_alert(&name));
-            let is_late = are_all_targets_stale(age_counted_as_lateness, interval, send_spacing);
+            let counted = age_counted_as_lateness(cx, owner, age, baseline, || has_alert(&name));
+            // The target with the longest timeout, at most the interval, is the last to become stale.
+            let is_late = is_stale(Some(counted), (interval, interval), send_spacing);
             if is_late {
                 self.late.insert(key);
             }
 
-            let was_late = late_before.contains(&key);
-            if is_late != was_late {
+            if is_late != late_before.contains(&key) {
                 events.push(LogEvent::WatermarkLate {
                     owner: name,
                     interval,
@@ -97,9 +83,8 @@ impl Lateness {
         events
     }
 
-    /// Returns, for each owner and check interval, the time from which lateness is measured: the
-    /// last time at which no watermark could be expected. That is now if the owner has no targets
-    /// with that interval, or if it is this node and has just woken from sleep.
+    /// No watermark can be expected now if the owner has no targets with that interval, or if it is
+    /// this node and has just woken from sleep.
     fn current_baselines(&self, cx: &Context<'_>) -> BTreeMap<(NodeId, Duration), Time> {
         let has_just_woken = self.reviewed_at < cx.continuity.woke_at();
 
@@ -118,14 +103,11 @@ impl Lateness {
     }
 }
 
-/// Whether the node named `owner` has any targets with this check interval.
 fn has_targets(cx: &Context<'_>, owner: &str, interval: Duration) -> bool {
     let (target_count, _checksum) = cx.freshness.assignments.of(owner, interval);
     target_count > 0
 }
 
-/// Returns how much of the `age` of an owner's last report (its watermark) counts as lateness.
-/// `baseline` is the last time at which no report could be expected of the owner.
 fn age_counted_as_lateness(
     cx: &Context<'_>,
     owner: NodeId,
@@ -147,15 +129,6 @@ fn age_counted_as_lateness(
         counted = counted.min(cx.now.since(at));
     }
     counted
-}
-
-/// Whether a watermark of this `age` leaves all the targets with this `interval` stale.
-/// `send_spacing` is the least time between two watermarks that an owner sends.
-fn are_all_targets_stale(age: Duration, interval: Duration, send_spacing: Duration) -> bool {
-    // The target with the longest timeout is the last to become stale, and a timeout is at most the
-    // interval.
-    let longest_timeout = interval;
-    is_stale(Some(age), (interval, longest_timeout), send_spacing)
 }
 
 /// Whether the watermark from the time `at` gives way to the owner's watermark with the other basis. An owner

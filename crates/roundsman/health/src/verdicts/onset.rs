@@ -1,21 +1,8 @@
-//! Records when and where a target began to fail, for the status of its outage.
+//! Records the [`Onset`] of a target's outage. It is kept in `cx.active.onsets` during the streak,
+//! and moves into the status when the outage is written.
 //!
-//! This [`Onset`] has the times of the last pass and of the first failure, and the address that
-//! failed. The target broke at some point between the two times. The alerts compare onsets to tell
-//! whether two outages began together, and so may have one cause and share a notification. If a
-//! shop passed at 12:00:30, it did not break together with a database that was failing at 12:00:10.
-//!
-//! A *streak* is a run of failures that has not changed the status yet. During the streak, the
-//! onset is kept in `cx.active.onsets`. When the outage is written, it moves into the status.
-//!
-//! - A target's *owner* is the node that checks it. A node *yields* a target that it cannot check
-//!   to the next node, so an earlier check may have been another node's.
-//! - An *extra probe* runs outside the schedule, for a peer's vote or to test this node's network.
-//! - An *early check* runs ahead of the schedule, for example after a takeover. It replaces a
-//!   scheduled check that is due within `RECHECK`.
-//! - A *job* is a target that sends heartbeats instead of being probed.
-//!
-//! A [`Time`] is on this process's own clock, and a [`Wall`] is a date in milliseconds.
+//! The alerts compare onsets to tell whether two outages may have one cause. If a shop passed at
+//! 12:00:30, it did not break together with a database that was failing at 12:00:10.
 
 use base::{Duration, Slot, Time, Wall};
 use model::alerting::after;
@@ -28,8 +15,7 @@ use crate::targets::ActiveCheck;
 use crate::timing::RECHECK;
 
 impl Verdicts {
-    /// Updates a target's *onset*, the record of when and where it began to fail, from the result
-    /// of a regular check. Call this before the result is counted. `previous_due` returns when the
+    /// Call this before a regular check's result is counted. `previous_due` returns when the
     /// scheduled check before this one was due.
     pub(crate) fn update_onset(
         &mut self,
@@ -57,7 +43,6 @@ impl Verdicts {
             return;
         }
 
-        // Keep the onset of the earlier failures in this streak, or else estimate a new one.
         let extra_pass_at = self.extra_passes.remove(&slot);
         let mut onset = match cx.active.onsets.get(&slot) {
             Some(onset) if counters.failures > 0 => *onset,
@@ -90,8 +75,8 @@ impl Verdicts {
         }
     }
 
-    /// Returns the *onset*, the record of when and where a target began to fail, to store in the
-    /// target's new `status`. Only an outage has one. Always clears the onset held in memory.
+    /// Returns the onset to store in a new `status`, if that is an outage. Always clears the one in
+    /// memory.
     pub(super) fn take_onset(
         &self,
         cx: &mut Context<'_>,
@@ -128,9 +113,6 @@ impl Verdicts {
     }
 }
 
-/// Estimates when a target that has just failed here last passed and first failed. Used if no onset
-/// is recorded for its streak yet. `previous_due` is when the scheduled check before this one was
-/// due, and `is_yielded` is whether any node has yielded the target.
 fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: bool) -> Onset {
     let active = &cx.active[slot.index()];
 
@@ -154,11 +136,8 @@ fn estimate_onset(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: 
     }
 }
 
-/// Estimates when a failing target last passed, on any node. `previous_due` is when the check
-/// before this one was due, and `is_yielded` is whether any node has yielded the target.
-///
-/// Erring late is safe: the outage may then get a notification of its own. Erring early could hide
-/// it in the notification of an older outage.
+/// Estimates when a failing target last passed, on any node. Erring late is safe: the outage may
+/// then get a notification of its own. Erring early could hide it in that of an older outage.
 fn estimate_last_pass(cx: &Context<'_>, slot: Slot, previous_due: Wall, is_yielded: bool) -> Wall {
     let row = cx.row(slot);
     let active = &cx.active[slot.index()];
@@ -193,7 +172,6 @@ fn failed_intervals(active: &ActiveCheck) -> i64 {
     i64::try_from(intervals).expect("at most one for each failure")
 }
 
-/// The date that lies `count` times `interval` before `date`.
 fn intervals_before(date: Wall, count: i64, interval: Duration) -> Wall {
     let interval_millis = i64::try_from(interval.as_millis()).expect("at most a day");
     Wall(date.0 - interval_millis * count)

@@ -1,27 +1,7 @@
 //! Writes the overall status and the warnings of a target that is checked from each zone (`each`).
 //!
-//! For such a target, every node derives one hidden target per zone, a *per-zone check*, which is
-//! probed and voted on like any other. The target that users see has the *overall* status. It has a
-//! schedule and an *owner*, the node that writes its status, but the owner runs no probe. Instead
-//! it *evaluates* the per-zone checks, on schedule and whenever one of them changes.
-//!
-//! The setting `down_if` says how many zones must fail. For example, with `majority` and three
-//! zones, a failure in two makes the target `down`. A failure in one is a *partial outage*, which
-//! only raises a warning (`warnings.rs`). An outage in a zone is *reported* once it has caused one
-//! of the two.
-//!
 //! The hard part is that a zone may stop sending results, which must look like neither an outage
-//! nor a recovery. A zone's [`Data`] is *fresh* if it has a recent result, *awaited* for a short
-//! time after that, and then *missing*; such a zone is *lost*. `rules.rs` combines the zones, and
-//! `docs/internals/zones.md` gives the reasons.
-//!
-//! `status.rs` decides whether to write a new overall status.
-//!
-//! Other terms:
-//!
-//! - A *verdict* is the decision that a target is up or down, which may take several checks.
-//! - A *watermark* tells peers since when an owner has checked all its targets. It is how this node
-//!   knows that another zone's result is recent.
+//! nor a recovery. `docs/internals/zones.md` gives the reasons for the rules.
 
 pub(crate) mod rules;
 mod status;
@@ -42,14 +22,18 @@ use rules::{Data, ZoneState};
 use status::trace_id_of;
 use warnings::partial_reported_at;
 
-/// The state and reason of a target that is up.
 const UP: (State, Reason) = (State::Up, Reason::None);
 
-/// The state of all targets that are checked separately from each zone (`each`).
+/// The targets with `each`. For such a target, every node derives one hidden target per zone, a
+/// *per-zone check*, which is probed and voted on like any other. The target that users see has the
+/// *overall* status. Its owner runs no probe, but *evaluates* the per-zone checks, on schedule and
+/// whenever one of them changes.
+///
+/// `down_if` says how many zones must fail for a `down`. A failure in fewer is a *partial outage*,
+/// which only raises a warning. A zone's outage is *reported* once it has caused one of the two.
 #[derive(Debug, Default)]
 pub(crate) struct Overalls {
     by_target: BTreeMap<Slot, Overall>,
-    /// The targets that are due for evaluation.
     due: BTreeSet<Slot>,
     /// The targets whose evaluation waits for some time to pass, and is repeated within a second.
     due_next_second: BTreeSet<Slot>,
@@ -63,14 +47,12 @@ pub(crate) struct Overalls {
     down_delayed_since: BTreeMap<Slot, Time>,
 }
 
-/// The per-zone checks of one target, and the settings that combine them.
 #[derive(Debug)]
 struct Overall {
     zone_checks: Box<[Slot]>,
     settings: Settings,
 }
 
-/// The settings of a target that determine its overall status.
 #[derive(Clone, Copy, Debug)]
 struct Settings {
     down_if: DownIf,
@@ -96,36 +78,6 @@ impl Overalls {
         self.by_target
             .get(&slot)
             .map_or(&[], |overall| &overall.zone_checks)
-    }
-
-    /// Adds a target with its per-zone checks, and schedules its first evaluation. Does nothing if
-    /// the definition has no `each`.
-    fn insert(&mut self, slot: Slot, definition: &Definition, zone_checks: Box<[Slot]>) {
-        let Some(Locations::Each(_, down_if)) = definition.from else {
-            return;
-        };
-
-        // A zone needs up to `rule.of` checks to go down, and `rule.rise` checks to recover.
-        let rule = definition.rule;
-        let settings = Settings {
-            down_if,
-            rise: rule.rise,
-            checks_per_verdict: rule.of.max(rule.rise),
-        };
-        self.by_target.insert(
-            slot,
-            Overall {
-                zone_checks,
-                settings,
-            },
-        );
-        self.due.insert(slot);
-    }
-
-    /// Forgets a target and its timers.
-    fn remove(&mut self, slot: Slot) {
-        self.forget_timers(slot);
-        self.by_target.remove(&slot);
     }
 
     fn forget_timers(&mut self, slot: Slot) {
@@ -178,9 +130,25 @@ impl Verdicts {
         slot: Slot,
         overall: Option<(Arc<Definition>, Box<[Slot]>)>,
     ) {
-        self.overalls.remove(slot);
-        if let Some((definition, zone_checks)) = overall {
-            self.overalls.insert(slot, &definition, zone_checks);
+        self.overalls.forget_timers(slot);
+        self.overalls.by_target.remove(&slot);
+
+        if let Some((definition, zone_checks)) = overall
+            && let Some(Locations::Each(_, down_if)) = definition.from
+        {
+            // A zone needs up to `rule.of` checks to go down, and `rule.rise` checks to recover.
+            let rule = definition.rule;
+            let settings = Settings {
+                down_if,
+                rise: rule.rise,
+                checks_per_verdict: rule.of.max(rule.rise),
+            };
+            let overall = Overall {
+                zone_checks,
+                settings,
+            };
+            self.overalls.by_target.insert(slot, overall);
+            self.overalls.due.insert(slot);
         }
     }
 
@@ -259,7 +227,6 @@ impl Verdicts {
         Some((waited, limit))
     }
 
-    /// Schedules an evaluation of a target's overall status, if the target has per-zone checks (`each`).
     pub(crate) fn queue_overall_update(&mut self, slot: Slot) {
         self.overalls.queue_update(slot);
     }
@@ -275,19 +242,19 @@ impl Verdicts {
         }
     }
 
-    /// Evaluates one of the targets whose zones have changed.
     pub(crate) fn evaluate_next(&mut self, cx: &mut Context<'_>, warnings: &Warnings) {
         if let Some(slot) = self.overalls.due.pop_first() {
             self.evaluate_overall(cx, slot, warnings);
         }
     }
 
-    /// Evaluates the overall status of a target with per-zone checks (`each`) when its check is due.
     pub(crate) fn check_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) {
         let version_before = cx.cluster.store.version();
         let was_evaluated = self.evaluate_overall(cx, slot, warnings);
         let has_written_status = cx.cluster.store.version() != version_before;
-        if was_evaluated && (has_written_status || self.has_queued_warnings()) {
+        // The queued warnings may be another target's, which at worst costs a needless evaluation.
+        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
+        if was_evaluated && (has_written_status || self.effects.iter().any(writes_warnings)) {
             // The evaluation has written too late for the write to be sent while this input is
             // handled, so it would wait for the next input. Schedule a second evaluation, only to
             // make the node run again at once and send the write.
@@ -295,18 +262,7 @@ impl Verdicts {
         }
     }
 
-    /// Whether a write of warnings is queued. It may be another target's, which at worst costs
-    /// [`Self::check_overall`] a needless evaluation.
-    fn has_queued_warnings(&self) -> bool {
-        let writes_warnings = |effect: &Effect| matches!(effect, Effect::Warnings(..));
-        self.effects.iter().any(writes_warnings)
-    }
-
     /// Updates a target's overall status and warnings, and returns whether it was evaluated.
-    ///
-    /// Only the owner evaluates a target, once it has loaded its config. A paused target is not
-    /// evaluated, and loses its warning about a partial outage. The timers of a target that is not
-    /// evaluated are forgotten.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
         let Some(overall) = self.overalls.by_target.get(&slot) else {
             self.overalls.forget_timers(slot);
@@ -336,7 +292,6 @@ impl Verdicts {
         settings: Settings,
         warnings: &Warnings,
     ) {
-        // Find out what each zone sees, and how far that can be trusted.
         let zone_checks = self.overalls.zone_checks(slot).iter();
         let zone_rows: Vec<Row> = zone_checks.map(|check| cx.row(*check).clone()).collect();
         let unreported_for = self.unreported_for(cx, slot, warnings).unwrap_or_default();
@@ -347,8 +302,9 @@ impl Verdicts {
 
         // Usually every zone is up and the status says so already, which leaves no status to write.
         let is_up_everywhere = zones.iter().all(|zone| zone.sees_now(State::Up));
-        let result = if is_up_everywhere && self.shows_plain_up(cx, slot) {
-            // No zone fails any more, so cancel any delayed `down`.
+        let row = cx.row(slot);
+        let shows_plain_up = || row.state() == State::Up && row.status().detail.is_none();
+        let result = if is_up_everywhere && shows_plain_up() && !self.is_writing(slot) {
             self.overalls.down_delayed_since.remove(&slot);
             CheckResult::Passed
         } else {
@@ -357,21 +313,9 @@ impl Verdicts {
         self.update_overall_warnings(cx, slot, settings, &zones, warnings);
 
         self.effects.push_back(Effect::Overall(slot, result));
-        self.count_evaluation_as_check(cx, slot);
-    }
 
-    /// Whether a target's status is `up` without any remark about its zones, and no newer one is being
-    /// written.
-    fn shows_plain_up(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let row = cx.row(slot);
-        row.state() == State::Up && row.status().detail.is_none() && !self.is_writing(slot)
-    }
-
-    /// Includes the evaluation of an overall status in this node's watermark, like a finished check.
-    ///
-    /// This happens even if no zone has fresh data. A zone's data becomes fresh only when a watermark
-    /// arrives, so a watermark that waited for fresh data could cause a deadlock.
-    fn count_evaluation_as_check(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh only when
+        // a watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
         let active = &mut cx.active[slot.index()];
         active.last_start = cx.now;
         active.was_checked = true;
@@ -379,11 +323,7 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Returns what one zone last saw of a target and whether that is still fresh, and updates the
-    /// timer of how long the zone has been stale.
-    ///
-    /// `unreported_for` is how long a zone has had an outage without an overall `down` or a
-    /// warning.
+    /// Returns what one zone last saw of a target, and updates how long the zone has been stale.
     fn update_zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
@@ -402,7 +342,9 @@ impl Verdicts {
         };
 
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
-        let is_fresh = has_verdict && self.has_current_results(cx, check);
+        // A node without peers needs no watermarks, because it runs every check itself.
+        let is_recent = || cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
+        let is_fresh = has_verdict && is_recent() && self.gap_cause(cx, check.slot).is_none();
         let timers = &mut self.overalls.stale_since;
         let stale_for = track_duration_of(timers, check.slot, cx.now, !is_fresh);
         let data = if is_fresh {
@@ -419,23 +361,13 @@ impl Verdicts {
             data,
         }
     }
-
-    /// Whether a per-zone check is still being run: its owner's watermarks are recent, and it has
-    /// no gap. A check that is overridden as `unknown` has a gap. A node without peers needs no
-    /// watermarks, because it runs every check itself.
-    fn has_current_results(&self, cx: &Context<'_>, check: &Row) -> bool {
-        let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, cx.now, || cx.wall());
-        is_recent && self.gap_cause(cx, check.slot).is_none()
-    }
 }
 
 fn has_lost_zone(zones: &[ZoneState<'_>]) -> bool {
     zones.iter().any(|zone| zone.data == Data::Missing)
 }
 
-/// Decides whether to keep waiting for a zone that has had no fresh data for `stale_for`, or to
-/// treat its data as missing. `unreported_for` is how long an outage in any zone has gone
-/// unreported.
+/// Decides whether to keep waiting for a zone that has no fresh data.
 fn rate_stale_data(
     cx: &Context<'_>,
     check: &Row,

@@ -1,13 +1,8 @@
 //! Reports when a target that is down starts to fail for a different kind of reason, for example an
 //! expired certificate followed by a refused connection.
 //!
-//! Two reasons are of the same *kind* if they differ only in a particular, such as the status code
-//! or the phase of a timeout. The target's *owner*, the node that checks it, writes the new reason
-//! as a transition from `down` to `down`. It first waits for `fall` such failures in a row, the
-//! same setting that makes a target `down`, so that one odd failure changes nothing.
-//!
-//! A *quorum* is a majority of the nodes that may check the target. The *votes* of a status are the
-//! results with which such nodes have confirmed the outage.
+//! The owner writes a transition from `down` to `down`, but only after `fall` such failures in a
+//! row, so that one odd failure changes nothing.
 
 use std::sync::Arc;
 
@@ -18,12 +13,11 @@ use super::{Verdicts, Why};
 use crate::cluster::{Vote, Votes};
 use crate::context::Context;
 use crate::targets::Role;
-use crate::timing::PROPAGATION_MAX;
+use crate::timing::{PROPAGATION_MAX, micros};
 
 impl Verdicts {
-    /// Counts a failure of a target that is already down, if it is of another kind than the stored reason.
-    /// Returns whether the caller must now write the new reason. That takes `fall` failures of the new kind
-    /// in a row, and recent contact with a quorum.
+    /// Counts a failure of a target that may be down, and returns whether the caller must now write
+    /// its reason.
     pub(super) fn count_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -44,8 +38,7 @@ impl Verdicts {
             return false;
         }
 
-        // Count the failures of the new kind in a row. A failure of a third kind restarts the
-        // count.
+        // A failure of a third kind restarts the count.
         let (last_reason, in_a_row) = self.new_reasons.entry(slot).or_default();
         if last_reason.is_other_kind(reason) {
             *in_a_row = 1;
@@ -60,18 +53,11 @@ impl Verdicts {
     /// Whether packets from a quorum have arrived recently. A node on the minority side of a partition must
     /// not write a transition, because the status with more transitions wins when the partition heals.
     fn has_recent_quorum(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let since = Time(
-            cx.now
-                .0
-                .saturating_sub(crate::timing::micros(PROPAGATION_MAX)),
-        );
+        let since = Time(cx.now.0.saturating_sub(micros(PROPAGATION_MAX)));
         // No voter has been asked how large the cluster is, so only this node's own count applies.
-        let members_reported_by_voters = 0;
-        cx.quorum_of(slot).is_met(since, members_reported_by_voters)
+        cx.quorum_of(slot).is_met(since, 0)
     }
 
-    /// Records that a target which is already down now fails for another reason, for example with
-    /// a timeout instead of a refused connection.
     pub(super) fn declare_new_reason(
         &mut self,
         cx: &mut Context<'_>,
@@ -79,7 +65,6 @@ impl Verdicts {
         reason: Reason,
         detail: Option<Arc<str>>,
     ) {
-        // The failures that were counted towards this change are no longer needed.
         self.new_reasons.remove(&slot);
 
         let votes = votes_with_own_reason(cx, slot, reason);
@@ -97,7 +82,8 @@ fn votes_with_own_reason(cx: &Context<'_>, slot: Slot, reason: Reason) -> Option
     let me = Arc::clone(&cx.members().name);
     votes.votes.retain(|vote| vote.node != me);
 
-    let failed = CheckResult::Failed(reason);
-    votes.votes.insert(0, Vote::of(me, Some(failed)));
+    votes
+        .votes
+        .insert(0, Vote::of(me, Some(CheckResult::Failed(reason))));
     Some(votes)
 }

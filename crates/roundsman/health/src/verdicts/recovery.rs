@@ -1,14 +1,8 @@
 //! Decides whether a pass on this node is evidence that an outage is over.
 //!
-//! A target may fail from some nodes only, such as a shop that is unreachable from Europe. If a
-//! node in America becomes its *owner*, the node that checks it, the next check passes and would
-//! wrongly end the outage. Such a pass is therefore *inconclusive*: it counts as neither a pass nor
-//! a failure. The node then *yields* the target, which passes it on to the next node, until an
-//! *observer* has it: a node that saw the failure.
-//!
-//! An *outage* is the state `down`, or `unknown` because too few nodes have confirmed a failure (an
-//! *unconfirmed* outage). The *votes* in its status are the results of the nodes that were asked to
-//! confirm it.
+//! A shop may be unreachable from Europe only. If a node in America becomes its owner, the next
+//! check passes and would wrongly end the outage. Such a pass is therefore inconclusive, and the
+//! target is yielded until a node that saw the failure has it.
 
 use std::sync::Arc;
 
@@ -61,15 +55,11 @@ fn can_any_node_end_outage(row: &Row, entry: &StatusEntry) -> bool {
 }
 
 /// Returns why a pass on this node must not end the target's outage; `None` if the pass counts.
-///
-/// For example, a shop fails from London but has always passed from Paris. Another pass from
-/// Paris proves no recovery, so Paris leaves the end of the outage to London.
 pub(super) fn outage_elsewhere(cx: &Context<'_>, yields: &Yields, slot: Slot) -> Option<Arc<str>> {
     // Most passes return here, before the stored status has to be read.
     let active = &cx.active[slot.index()];
     let is_up = active.counters.state == State::Up;
-    let has_failed_here = active.has_failed;
-    if is_up || has_failed_here || cx.is_alone {
+    if is_up || active.has_failed || cx.is_alone {
         return None;
     }
 
@@ -126,7 +116,6 @@ fn is_worth_waiting_for(
     name: &Arc<str>,
     has_voted_pass: bool,
 ) -> bool {
-    // Wait for a live node if it can check the target.
     let mut live_members = cx.cluster.ownership.members();
     if let Some(member) = live_members.find(|member| member.name == *name) {
         let is_in_target_zones = member.is_eligible(cx.zones_of(slot));

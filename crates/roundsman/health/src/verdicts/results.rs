@@ -1,25 +1,7 @@
 //! Applies the `fall` and `rise` rules to check results, and acts when they call for a new state.
 //!
-//! A target goes down after `fall` failures in a row, and recovers after `rise` passes. Until then,
-//! its [`Counters`] hold the *streak*, and they are *at rest* when there is none. A *verdict* is
-//! the decision to change the state. Before a `down` is written, peers confirm it in a *vote
-//! round*. If too few do, the target becomes `unknown` and is *unconfirmed*. An *outage* is either
-//! of the two.
-//!
-//! A result also shows that the target can be checked, which matters in three ways:
-//!
-//! - A node whose checks are *inconclusive* (neither pass nor fail) *yields* the target to the next
-//!   node. If all yield it, the non-owners keep trying as *standbys*, which write no status. A
-//!   node takes the target back when it gets results again. `self.yields` tracks the inconclusive
-//!   checks.
-//! - If no node gets a result, the target has a *gap*, which raises an alert of its own.
-//! - A node sends its peers *watermarks*, which say "I have checked all my targets of this interval
-//!   since 12:00:05". Targets that are left out can hold a watermark back, and the peers then
-//!   consider all the targets that it covers stale.
-//!
-//! `cx.active` holds this node's state for each target that it checks, and `cx.row` returns a
-//! target's stored status. To *declare* a state is to write it to the store. A [`Defect`] is a
-//! deliberate bug that only tests turn on.
+//! A result also shows that this node can check the target, which may end a [gap](Cause) or a
+//! [yield](super::Yields), and advances the watermarks.
 
 use std::sync::Arc;
 
@@ -37,43 +19,16 @@ use crate::targets::{ActiveCheck, Counters, Role};
 
 /// Counts a pass or a failure in a target's streak, and records whether it confirms the current
 /// status. Returns the state that the result calls for, or `None` if the state stays.
-fn count_in_streak(active: &mut ActiveCheck, passed: bool) -> Option<State> {
+fn count_in_streak(active: &mut ActiveCheck, result: CheckResult) -> Option<State> {
+    let passed = result == CheckResult::Passed;
     let new_state = active.counters.step(active.rule, passed);
     active.was_conclusive = true;
     active.confirms_status = new_state.is_none() && active.counters.is_at_rest();
     new_state
 }
 
-/// Undoes a verdict that a standby may not write. The counters include a state, which counting has
-/// changed to `new_state`; this restores the old one. The streak stays, so that one more such
-/// result repeats the verdict, in case this node becomes the owner.
-fn withhold_verdict(active: &mut ActiveCheck, counters_before: Counters, new_state: State) {
-    active.counters = if new_state == State::Down {
-        counters_before.with_deciding_failure(active.rule)
-    } else {
-        counters_before
-    };
-}
-
-/// Counts a target's settled check in the current *check round*, which is one sweep over this
-/// node's targets of one interval. The settled watermark advances when all have been counted.
-fn count_in_check_round(cx: &mut Context<'_>, slot: Slot) {
-    // `last_completed_round` is the round in which the target was last counted, so that it counts
-    // once in each.
-    let active = &mut cx.active[slot.index()];
-    let check_rounds = &mut cx.freshness.rounds;
-    active.last_completed_round = check_rounds.rested(
-        cx.now,
-        slot,
-        active.interval,
-        active.last_start,
-        active.last_completed_round,
-    );
-}
-
 impl Verdicts {
-    /// Counts the final result of a check. A pass or a failure may change the target's state. Most
-    /// inconclusive results begin or continue a *gap*, a time in which the target is unchecked.
+    /// Counts the final result of a check. Most inconclusive results begin or continue a gap.
     pub(super) fn apply_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -92,8 +47,13 @@ impl Verdicts {
         match result {
             CheckResult::Passed => self.count_pass(cx, slot, detail),
             CheckResult::Failed(reason) => self.count_failure(cx, slot, Why { reason, detail }),
+            // A container is being started or replaced. That is no gap, because its daemon has responded.
+            // A pass keeps an `up` target up, but would count towards the recovery of any other.
             CheckResult::Inconclusive(InconclusiveReason::Starting) => {
-                self.handle_starting_container(cx, slot, detail)
+                match cx.active[slot.index()].counters.state {
+                    State::Up => self.count_pass(cx, slot, detail),
+                    _ => self.wait_for_container(cx, slot),
+                }
             }
             CheckResult::Inconclusive(InconclusiveReason::Gone) => {
                 self.handle_gone_container(cx, slot)
@@ -104,30 +64,19 @@ impl Verdicts {
                 self.wait_for_heartbeat(cx, slot)
             }
             CheckResult::Inconclusive(inconclusive) => {
-                // Two causes can last for days, and so may make the target `unknown`: a problem in
-                // the config, and a domain registry that does not answer.
-                self.declare_gap_if_permanent(cx, slot, inconclusive);
+                // An earlier `down` must not keep counting as downtime until the config changes. Other
+                // nodes may have other address rules or name servers, so they try first.
+                let is_last_to_try = cx.is_yielded_by_all(slot) || !cx.has_live_peer();
+                if is_last_to_try
+                    && InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&inconclusive)
+                {
+                    self.declare_permanent_gap(cx, slot, inconclusive);
+                }
                 if inconclusive.is_about_registry() {
                     self.handle_silent_registry(cx, slot, inconclusive, detail.clone());
                 }
                 self.count_inconclusive(cx, slot, inconclusive, detail);
             }
-        }
-    }
-
-    /// Keeps the state of a container that is being started or replaced, and ends any gap, because
-    /// its daemon has responded.
-    fn handle_starting_container(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        detail: Option<Arc<str>>,
-    ) {
-        // A pass keeps an `up` target up, but would count towards the recovery of any other.
-        if cx.active[slot.index()].counters.state == State::Up {
-            self.count_pass(cx, slot, detail);
-        } else {
-            self.wait_for_container(cx, slot);
         }
     }
 
@@ -147,8 +96,6 @@ impl Verdicts {
         self.wait_for_container(cx, slot);
     }
 
-    /// Counts a passing check towards the `rise` rule, and acts if that makes the target up. Also
-    /// records that this node is able to check the target.
     fn count_pass(&mut self, cx: &mut Context<'_>, slot: Slot, detail: Option<Arc<str>>) {
         let active = &mut cx.active[slot.index()];
         // After a pass, the alerts no longer link an outage to an earlier loss of the zone.
@@ -158,44 +105,32 @@ impl Verdicts {
         active.passed_or_settled.raise(Dated::of(active.last_start));
 
         // `has_failed` entitles this node to end an outage, so keep it until the target is up.
-        let was_already_up = active.counters.state == State::Up;
-        if was_already_up {
+        if active.counters.state == State::Up {
             active.has_failed = false;
         }
 
         let counters_before = active.counters;
-        let passed = true;
-        let new_state = count_in_streak(active, passed);
+        let new_state = count_in_streak(active, CheckResult::Passed);
         self.note_conclusive_result(cx, slot, CheckResult::Passed, new_state);
-        self.reset_new_reason_count(slot);
+
+        // The map is nearly always empty, and testing that is cheaper than a removal.
+        if !self.new_reasons.is_empty() {
+            self.new_reasons.remove(&slot);
+        }
 
         let reason = Reason::None;
         self.act_on_counted_result(cx, slot, counters_before, new_state, Why { reason, detail });
     }
 
-    /// Restarts the count of failures in a row after which a target that is down gets a new reason,
-    /// such as "refused" instead of "timeout".
-    fn reset_new_reason_count(&mut self, slot: Slot) {
-        // The map is nearly always empty, and testing that is cheaper than a removal.
-        if !self.new_reasons.is_empty() {
-            self.new_reasons.remove(&slot);
-        }
-    }
-
-    /// Counts a failed check towards the `fall` rule, and acts if that makes the target down. Also
-    /// records that this node is able to check the target.
-    ///
-    /// If the target is down already, the failure may instead change the reason of its outage, for
-    /// example from "timeout" to "refused".
     fn count_failure(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
         let active = &mut cx.active[slot.index()];
         // Only a node that has seen the target fail may later end its outage.
         active.has_failed = true;
 
         let counters_before = active.counters;
-        let passed = false;
-        let new_state = count_in_streak(active, passed);
-        self.note_conclusive_result(cx, slot, CheckResult::Failed(why.reason), new_state);
+        let result = CheckResult::Failed(why.reason);
+        let new_state = count_in_streak(active, result);
+        self.note_conclusive_result(cx, slot, result, new_state);
 
         // An alert about the outage may be waiting for one more failure, so report this one.
         if cx.row(slot).is_outage() {
@@ -203,18 +138,15 @@ impl Verdicts {
         }
 
         // A target that is down already keeps its state, but may now fail for a new reason.
-        let must_change_reason = new_state.is_none() && self.count_new_reason(cx, slot, why.reason);
-        if must_change_reason {
+        if new_state.is_none() && self.count_new_reason(cx, slot, why.reason) {
             self.declare_new_reason(cx, slot, why.reason, why.detail);
         } else {
             self.act_on_counted_result(cx, slot, counters_before, new_state, why);
         }
     }
 
-    /// Handles a pass or a failure as evidence that this node can check the target. That may end
-    /// the target's *gap* (its time without results), and take the target back from a peer.
-    ///
-    /// `new_state` is the state that the result calls for, or `None` if the state stays.
+    /// Handles a pass or a failure as evidence that this node can check the target. `new_state` is
+    /// the state that the result calls for, or `None` if the state stays.
     fn note_conclusive_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -255,7 +187,6 @@ impl Verdicts {
         self.advance_watermark(cx, slot);
     }
 
-    /// Handles the check of a push target that is waiting for its heartbeat.
     fn wait_for_heartbeat(&mut self, cx: &mut Context<'_>, slot: Slot) {
         // If the gap was due to this node's lost network, and that is back, heartbeats can arrive
         // again.
@@ -271,28 +202,8 @@ impl Verdicts {
         }
     }
 
-    /// Makes a target `unknown` if no node can check it until the config changes, as with a denied
-    /// address. Otherwise an earlier `down` would keep counting as downtime.
-    fn declare_gap_if_permanent(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        why: InconclusiveReason,
-    ) {
-        if !InconclusiveReason::PERMANENT_GAP_CAUSES.contains(&why) {
-            return;
-        }
-
-        // Other nodes may have other address rules or name servers, so they try first.
-        let is_last_to_try = cx.is_yielded_by_all(slot) || !cx.has_live_peer();
-        if is_last_to_try {
-            self.declare_permanent_gap(cx, slot, why);
-        }
-    }
-
     /// Declares a target `unknown` because of a cause that lasts until the config changes, such as
-    /// a denied address. The status has no reason, because no check has failed, and gives `why` as
-    /// its detail. Does nothing if the target is paused or already shows this cause.
+    /// a denied address. The status has no reason, because no check has failed.
     pub(super) fn declare_permanent_gap(
         &mut self,
         cx: &mut Context<'_>,
@@ -309,20 +220,6 @@ impl Verdicts {
         self.declare(cx, slot, State::Unknown, Reason::None, detail);
     }
 
-    /// Whether a target's status is `up` although its registry no longer confirms that.
-    fn has_outdated_up(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        inconclusive: InconclusiveReason,
-    ) -> bool {
-        // Requests to a registry are rate-limited, so they queue up after every restart and
-        // takeover. That is no reason to doubt an `up` until the wait has lasted a whole interval.
-        let is_briefly_queued = inconclusive == InconclusiveReason::RegistryQueued
-            && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
-        !is_briefly_queued && self.newest_status(cx, slot).state == State::Up
-    }
-
     /// Handles a check of a `domain` target that its registry has not answered. Replaces an
     /// outdated `up` with `unknown`, and tells the peers that the check has run. Otherwise the
     /// peers would report this node as down, although the fault is the registry's.
@@ -333,12 +230,15 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        if self.has_outdated_up(cx, slot, inconclusive) {
+        // Requests to a registry are rate-limited, so they queue up after every restart and
+        // takeover. That is no reason to doubt an `up` until the wait has lasted a whole interval.
+        let is_briefly_queued = inconclusive == InconclusiveReason::RegistryQueued
+            && self.yields.inconclusive_for(cx.now, slot) < cx.active[slot.index()].interval;
+        if !is_briefly_queued && self.newest_status(cx, slot).state == State::Up {
             // A disconnected node leaves the target to its peers, which may reach the registry.
             // The outdated `up` then stays, so the watermark must not advance and call it fresh.
             let has_peers = cx.members().others() > 0;
-            let is_disconnected = has_peers && !is_in_contact(cx);
-            if is_disconnected {
+            if has_peers && !is_in_contact(cx) {
                 return;
             }
 
@@ -351,9 +251,6 @@ impl Verdicts {
     }
 
     /// Acts on a pass or a failure that has just been counted, as far as this node's role allows.
-    /// Then records the check for this node's progress reports to its peers (the watermarks).
-    ///
-    /// `new_state` is the state that the result calls for, or `None` if the state stays.
     fn act_on_counted_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -365,11 +262,15 @@ impl Verdicts {
         let active = &mut cx.active[slot.index()];
         match active.role {
             Role::None => {}
-            Role::ActiveStandby => {
-                if let Some(state) = new_state {
-                    withhold_verdict(active, counters_before, state);
+            // A standby may not write a verdict, so restore the old state in its counters. The streak
+            // stays, so that one more such result repeats the verdict if this node becomes the owner.
+            Role::ActiveStandby => match new_state {
+                Some(State::Down) => {
+                    active.counters = counters_before.with_deciding_failure(active.rule)
                 }
-            }
+                Some(_) => active.counters = counters_before,
+                None => {}
+            },
             // A former owner finishes its verdicts while it hands the target over.
             Role::Owner | Role::HandingOver => match new_state {
                 Some(state) => self.change_state(cx, slot, counters_before, state, why),
@@ -404,8 +305,7 @@ impl Verdicts {
         }
     }
 
-    /// Handles a result that leaves the target's state as it is. Starts or cancels the peers' vote
-    /// on a `down` if needed, and saves the changed count of passes or failures (the streak).
+    /// Handles a result that leaves the target's state as it is.
     fn update_votes_and_streak(
         &mut self,
         cx: &mut Context<'_>,
@@ -413,52 +313,39 @@ impl Verdicts {
         counters_before: Counters,
         why: Why,
     ) {
-        // A *lone* `down` is one that a node of a two-node cluster has declared without the other.
-        // If the target still fails when both nodes are alive again, put that `down` to a vote.
-        if why.is_failure()
-            && is_lone_down(cx.row(slot))
-            && cx.cluster.living_in(cx.zones_of(slot)) > 1
-        {
-            self.store_counters_if_changed(cx, slot, counters_before);
+        let changed = cx.active[slot.index()].counters != counters_before;
+        let counters_changed = changed.then_some(Effect::CountersChanged(slot));
+
+        // If the target still fails when both nodes are alive again, put a lone `down` to a vote.
+        let has_live_voter = || cx.cluster.living_in(cx.zones_of(slot)) > 1;
+        if why.is_failure() && is_lone_down(cx.row(slot)) && has_live_voter() {
+            self.effects.extend(counters_changed);
             return self.request_votes(cx, slot, why);
         }
 
-        // The target no longer fails here, so cancel any vote, and remove any note that the voters
-        // have disagreed with this node.
         if !cx.active[slot.index()].has_failures() {
             self.drop_vote_round(slot);
             self.clear_contested(cx, slot);
         }
-        self.store_counters_if_changed(cx, slot, counters_before);
+        self.effects.extend(counters_changed);
     }
 
-    fn store_counters_if_changed(
-        &mut self,
-        cx: &Context<'_>,
-        slot: Slot,
-        counters_before: Counters,
-    ) {
-        if cx.active[slot.index()].counters != counters_before {
-            self.effects.push_back(Effect::CountersChanged(slot));
-        }
-    }
-
-    /// Counts a target's last check towards the two *watermarks* that this node sends its peers:
-    ///
-    /// - Progress: "All my targets have been checked since 10:00."
-    /// - Settled: the same, and "their stored statuses are up to date."
+    /// Counts a target's last check towards this node's progress and settled watermarks.
     pub(super) fn advance_watermark(&mut self, cx: &mut Context<'_>, slot: Slot) {
         // Progress advances even while a verdict is pending.
         let active = &mut cx.active[slot.index()];
         let check_start = active.last_start;
         active.checked.raise(Dated::of(check_start));
 
-        let is_settled = self.can_vouch_for(cx, slot);
-        if is_settled {
-            count_in_check_round(cx, slot);
+        if self.can_vouch_for(cx, slot) {
+            // `last_completed_round` makes the target count once in each round of checks.
+            let active = &mut cx.active[slot.index()];
+            let rounds = &mut cx.freshness.rounds;
+            let last_round = active.last_completed_round;
+            active.last_completed_round =
+                rounds.rested(cx.now, slot, active.interval, check_start, last_round);
 
             // Record when the target last settled, so that a stuck verdict can be detected.
-            let active = &mut cx.active[slot.index()];
             active.passed_or_settled.raise(Dated::of(check_start));
         }
     }
@@ -466,21 +353,15 @@ impl Verdicts {
     /// Whether this node may tell its peers that the stored status of a target is fresh. It must own the
     /// target and get results for it, and no new status may be on its way.
     fn can_vouch_for(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let is_owner = cx.active[slot.index()].role == Role::Owner;
-        let gets_results = || !cx.is_yielded_by_all(slot);
-        // Another node's newer status has yet to reach this node's disk.
-        let is_newer_status_coming = || self.writes.awaits_peer(slot);
-        is_owner && gets_results() && self.is_streak_decided(cx, slot) && !is_newer_status_coming()
-    }
+        let active = &cx.active[slot.index()];
+        if active.role != Role::Owner || cx.is_yielded_by_all(slot) || self.writes.awaits_peer(slot)
+        {
+            return false;
+        }
 
-    /// Whether a target has no streak that awaits its verdict. The streak of an unconfirmed outage
-    /// stays open, but its verdict, `unknown`, has been written.
-    fn is_streak_decided(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let counters = &cx.active[slot.index()].counters;
-        let counters_say_unknown = counters.state == State::Unknown;
-        let has_unconfirmed_outage = counters_say_unknown && self.is_unconfirmed(cx, slot);
-        counters.is_at_rest()
-            || has_unconfirmed_outage
+        // The streak of an unconfirmed outage stays open, but its verdict, `unknown`, has been written.
+        active.counters.is_at_rest()
+            || (active.counters.state == State::Unknown && self.is_unconfirmed(cx, slot))
             || Defect::WatermarkIgnoresPending.is_in(cx.defect)
     }
 }

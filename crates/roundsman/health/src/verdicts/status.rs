@@ -1,20 +1,8 @@
-//! Writes statuses to the store, and tracks those that are not on disk yet.
+//! Writes statuses to the store, and keeps the journal's outages in step ([`Effect::Outage`]).
 //!
-//! A target's *status* is its state, with the reason and the recent *transitions* (numbered changes
-//! of state). The target's *owner*, the node that checks it, writes the status to the replicated
-//! store. Its *row* is what this node shows of it, and follows a write only once that is on disk.
-//! The next status must therefore be derived from [`Verdicts::newest_of`], and not from the row.
-//!
-//! An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure.
-//! The *journal* is the history of incidents. It learns through [`Effect::Outage`] that an outage
-//! has begun, changed or ended.
-//!
-//! During a partition, a target may have an owner on each side. The store then keeps both of their
-//! *concurrent* statuses, until a later write replaces them. If the one that loses was `down`, its
-//! outage must still be ended in the journal.
-//!
-//! A *streak* is a run of results that has not changed the status yet; [`Counters`] counts it. A
-//! *gap* is a time in which no node can check a target.
+//! A [`Row`] follows a write only once that is on disk, so derive the next status from
+//! [`Verdicts::newest_of`]. During a partition, a target may have an owner on each side. The store
+//! then keeps both of their *concurrent* statuses, until a later write replaces them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,11 +38,9 @@ const UNASSIGNED_SEQ: u64 = 0;
 
 /// Returns `status` after one more transition, to the state `to` and without a detail.
 pub(super) fn after_transition(status: &Status, to: State, at: Wall, reason: Reason) -> Status {
-    let detail = None;
-    status.changed(to, at, reason, detail, UNASSIGNED_SEQ)
+    status.changed(to, at, reason, None, UNASSIGNED_SEQ)
 }
 
-/// Whether this node owns a target, or is still handing it over.
 pub(super) fn may_write_status(cx: &Context<'_>, slot: Slot) -> bool {
     matches!(
         cx.active[slot.index()].role,
@@ -142,12 +128,8 @@ impl Verdicts {
         self.declare_with(cx, slot, to, Why { reason, detail }, None);
     }
 
-    /// Writes a target's transition to the state `to`, with the `votes` that have decided it. Also
-    /// resets the target's counters. `down` ends any *gap*, a time in which no node could check the
-    /// target.
-    ///
-    /// Does nothing unless this node may write the status. If the same transition is already on its
-    /// way to the disk, waits for that one instead of writing a second.
+    /// Writes a target's transition to the state `to`, with the `votes` that have decided it, and
+    /// resets its counters. Does nothing unless this node may write the status.
     pub(super) fn declare_with(
         &mut self,
         cx: &mut Context<'_>,
@@ -180,13 +162,10 @@ impl Verdicts {
         }
 
         let mut status = newest.changed(to, at, why.reason, why.detail, UNASSIGNED_SEQ);
-        // The onset records when and where the failures behind an outage began.
         status.onset = self.take_onset(cx, slot, &status);
         self.write_entry(cx, slot, status, votes);
     }
 
-    /// Writes a target's status and its `votes` to the store, and keeps the journal's outages in
-    /// step with it.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -207,7 +186,6 @@ impl Verdicts {
         let follows_outage = || has_predecessor && self.newest_status(cx, slot).is_outage();
         if status.is_outage() || follows_outage() {
             self.writes.put(cx, slot, &entry);
-            // Tell the journal that an outage has begun, changed or ended.
             self.effects
                 .push_back(Effect::Outage(slot, Box::new(entry)));
         } else {
@@ -296,9 +274,8 @@ impl Verdicts {
         }
     }
 
-    /// Records that a status of a target, written by any node, is on disk. Stops waiting for it,
-    /// drops what a peer has reported about failures under the previous status, and lets late votes
-    /// amend it. Returns whether this node is still writing a newer status.
+    /// Records that a status, written by any node, is on disk. Returns whether this node is still
+    /// writing a newer one.
     pub(crate) fn status_stored(&mut self, slot: Slot, entry: &StatusEntry) -> bool {
         self.writes.stored(slot, &entry.status);
         self.coverage.forget_failures(slot);

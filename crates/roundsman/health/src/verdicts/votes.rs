@@ -1,25 +1,8 @@
-//! The owner's side of a vote round. An owner requests its peers' votes before it writes `down`.
+//! The owner's side of a [`VoteRound`]: chooses the voters, requests their votes and seeks a
+//! quorum.
 //!
-//! Suppose that a shop fails on its *owner*, the node that checks it, for the `fall`-th time in a
-//! row. The fault may be the owner's, so it asks a few peers, the *voters*, to probe the shop once.
-//! Their results are the *votes*. The round ends in one of four [`Decision`]s (`votes/rounds.rs`):
-//!
-//! - `Down`: a majority saw a failure, and there is a *quorum*. That means that more than half of
-//!   all members have sent a packet since the first failure, so the owner is not cut off.
-//! - `Outvoted`: a majority saw a pass. The shop keeps its state, and its status is marked as
-//!   *contested*. An owner that keeps losing *yields* the shop, which passes it to the next node.
-//! - `Unconfirmed`: the deadline passed first. The shop becomes `unknown`, which counts as an
-//!   outage. The round is no longer *running* but *overdue*, and stays open for late votes.
-//! - `Alone`: the only other node of a two-node cluster is gone, so the owner writes `down` on its
-//!   own vote. When the peer returns, another round reviews that `down`.
-//!
-//! If a target is restricted to some zones, only their nodes vote and count for the quorum. Those
-//! zones are the round's *electorate*, and `None` stands for the whole cluster.
-//!
-//! A *streak* is a run of failures that has not changed the status yet. A *gap* is a time in which
-//! no node can check a target. A *job* is a program that sends heartbeats, and fails by missing
-//! one. The *uplink* tracks which of this node's network paths work. A [`Defect`] is a deliberate
-//! bug that only tests turn on.
+//! `votes/rounds.rs` decides the rounds, `votes/outcome.rs` acts on the decisions, and
+//! `votes/voter.rs` is the peers' side.
 
 mod outcome;
 pub(crate) mod rounds;
@@ -39,7 +22,6 @@ use crate::targets::Row;
 use crate::timing::{HEARTBEAT_VOTE, TICK};
 use rounds::{Decision, NO_REPORTED_MEMBERS, Stage, VoteRound, VoteRounds};
 
-/// How often a missing quorum is logged.
 const LOG_EVERY: Duration = Duration::from_secs(60);
 /// How often unresponsive members are pinged while a vote round waits for a quorum.
 const PING_EVERY: Duration = Duration::from_millis(200);
@@ -74,7 +56,6 @@ fn estimated_streak_start(now: Time, definition: &Definition) -> Time {
     Time(now.0.saturating_sub(lasted + 1))
 }
 
-/// The request to send to the voters of a round.
 fn request_for(cx: &Context<'_>, vote_round: &VoteRound) -> VoteRequest {
     // A voter abstains if its own definition of the target has another checksum. So use the
     // definition that all nodes have in common, even if this node has set it aside, for example for
@@ -186,7 +167,6 @@ impl Voting {
             return None;
         }
 
-        // If the target is restricted to zones, only the nodes in those zones vote.
         let definition = cx.row(slot).definition();
         let zones = cx.zones_of(slot).cloned();
         let electorate = if Defect::OtherZonesVote.is_in(cx.defect) {
@@ -209,7 +189,6 @@ impl Voting {
             detail: why.detail,
             voters: panel.voters.iter().map(|id| (*id, None)).collect(),
             voters_wanted: panel.voters_wanted,
-            // Each vote will report how many members its voter knows.
             reported_members: NO_REPORTED_MEMBERS,
             is_minority: panel.is_minority,
             repeats: 0,
@@ -235,10 +214,7 @@ impl Voting {
         })
     }
 
-    /// Pings silent members, so that their replies prove that this node is not cut off. A vote
-    /// round needs that proof: a packet from a majority since the target's first failure.
-    ///
-    /// Pings at most once per `PING_EVERY`.
+    /// Pings silent members, so that their replies give the running rounds their quorum.
     pub(super) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
         // This is the first failure of the newest round. Later packets count for older rounds too.
         let Some(since) = self.rounds.quorum_needed_since() else {

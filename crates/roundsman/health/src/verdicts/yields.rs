@@ -1,26 +1,7 @@
 //! Passes a target on to the next node when this node cannot probe it or keeps being outvoted.
 //!
-//! A target's *owner* is the node that checks it and writes its status. Suppose that the owner
-//! loses its *uplink*, its connection to the network. Its checks are then *inconclusive*: they
-//! neither pass nor fail. Another node may well get a result, so the owner *yields* the target. It
-//! also does so if it keeps being *outvoted*: it sees the target fail, but the peers that it asks
-//! see it pass.
-//!
-//! A yield is an entry in the store. All nodes then skip the yielding node when they choose the
-//! target's owner. The node *takes the target back* by deleting the entry, when it has a result
-//! again or the yield has expired.
-//!
-//! A yield never stops the checks. If every eligible node has yielded, the first one still owns the
-//! target. The others keep checking it as *standbys*, which write no status, until one of them gets
-//! a conclusive result ([`Verdicts::must_check_despite_yield`]).
-//!
-//! A target for which no node gets a result has a *gap*, which `coverage.rs` derives from the state
-//! in this file. In a large cluster, it takes long until every node has yielded. A [`YieldChain`]
-//! therefore measures how long the target has been passed from owner to owner, so that its gap is
-//! reported sooner.
-//!
 //! `yields/inconclusive.rs` decides when to yield for lack of a result, and `yields/stored.rs`
-//! applies the yields in the store. A *verdict* is the decision that a target's status has changed.
+//! applies the yields in the store.
 
 mod inconclusive;
 mod stored;
@@ -43,10 +24,8 @@ pub(super) use stored::cause_of_yields;
 /// second.
 const EXTENSION: Duration = RETRY_AFTER.saturating_mul(6);
 
-/// Why a node yields one of its targets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum YieldReason {
-    /// This node cannot probe the target.
     CannotProbe,
     /// Only this node sees the target fail.
     Outvoted,
@@ -57,13 +36,12 @@ pub(super) enum YieldReason {
 /// One of this node's own yields.
 #[derive(Clone, Copy, Debug)]
 struct Yield {
-    /// When the yield expires.
     until: Time,
     why: YieldReason,
 }
 
-/// Tracks a target that one owner after another yields for lack of a result. This allows the target's gap to
-/// be reported before every node has yielded the target.
+/// Tracks a target that one owner after another yields for lack of a result. In a large cluster it
+/// takes long until every node has yielded, and this allows the gap to be reported sooner.
 #[derive(Debug)]
 struct YieldChain {
     /// The time of the first yield, and its cause.
@@ -83,6 +61,13 @@ impl YieldChain {
 }
 
 /// The yields of all nodes, and this node's inconclusive checks.
+///
+/// An owner *yields* a target that another node may check better, by writing an entry to the store.
+/// All nodes then skip it when they choose the target's owner. It *takes the target back* by
+/// deleting the entry, when it has a result again or the yield has expired.
+///
+/// A yield never stops the checks. If every eligible node has yielded, the first one still owns the
+/// target, and the others [keep checking it](Self::must_check_despite_yield) as standbys.
 #[derive(Debug, Default)]
 pub(crate) struct Yields {
     /// For each target, the nodes that have yielded it.
@@ -144,12 +129,10 @@ impl Yields {
         Some(cause)
     }
 
-    /// The nodes that have yielded a target.
     pub(crate) fn nodes(&self, target: &str) -> impl Iterator<Item = &Arc<str>> {
         self.yielders.get(target).into_iter().flatten()
     }
 
-    /// Whether any node has yielded a target.
     pub(crate) fn is_yielded(&self, target: &str) -> bool {
         self.nodes(target).next().is_some()
     }
@@ -160,7 +143,6 @@ impl Yields {
             .is_some_and(|nodes| nodes.contains(node))
     }
 
-    /// The targets that a node has yielded.
     pub(crate) fn targets<'a>(&'a self, node: &'a str) -> impl Iterator<Item = &'a Arc<str>> {
         let all = self.yielders.iter();
         all.filter_map(move |(target, nodes)| nodes.contains(node).then_some(target))
@@ -274,7 +256,6 @@ impl Yields {
         }
     }
 
-    /// Gives a target up to the next node for `PASSED_OVER_FOR`, by writing a *yield* to the store.
     /// Does nothing if this node has no peers, or has yielded the target already.
     pub(super) fn yield_target(&mut self, cx: &mut Context<'_>, slot: Slot, why: YieldReason) {
         // Even a peer that cannot take the target over counts, because it may have to send the
@@ -293,7 +274,6 @@ impl Yields {
         cx.cluster.write(cx.now, yield_key, Some(value));
     }
 
-    /// Takes a yielded target back, for example because its definition has changed.
     pub(super) fn take_back_target(&mut self, cx: &mut Context<'_>, name: &str) {
         let now = cx.now;
         if self.own.remove(name).is_some() {

@@ -1,12 +1,5 @@
-//! Drives the state machine that tests this node's network paths.
-//!
-//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. A [`Route`] is a
-//!   path and one host on it.
-//! - A *witness* is another host on the same path: a sink (a destination for notifications), a
-//!   peer, a server or another target. A *test* of a path contacts its witnesses.
-//! - The [`Uplink`](crate::uplink::Uplink) is the state machine that runs the tests and knows which
-//!   paths work. An `Input::TestRequested` asks it for a test.
-//! - An *extra probe* runs outside the schedule, for a peer's vote or to test a witness.
+//! Drives the [`Uplink`](crate::uplink::Uplink): reports responses to it, requests its tests, and
+//! contacts its witnesses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -119,7 +112,6 @@ impl Verdicts {
         }
     }
 
-    /// Passes the result of an unscheduled probe to the monitor of this node's network (`uplink`).
     /// `tested_route` is `None` if the probe was inconclusive or has no route.
     pub(super) fn report_extra_probe(
         &mut self,
@@ -130,22 +122,21 @@ impl Verdicts {
     ) {
         let slot = probed.slot;
 
-        // If the monitor has requested this probe to test the network, it waits for any result.
+        // If the uplink has requested this probe for a test, it waits for any result.
         if self.uplink.is_probing(slot) {
             let connection = match tested_route {
                 Some(_) => witness_connection(probed, symptom),
                 None => Connection::Untestable,
             };
-            let server_address = None;
-            let input = uplink::Input::Contacted(Contact::Target(slot), server_address, connection);
+            let input = uplink::Input::Contacted(Contact::Target(slot), None, connection);
             self.uplink.handle(now, input);
             return;
         }
 
-        // Any other probe matters only if the target has responded, which shows that the route
-        // works. A `symptom` is a sign of network trouble, such as silence.
-        let has_target_responded = symptom.is_none();
-        if has_target_responded && let Some(route) = tested_route {
+        // Any other probe matters only if the target has responded, which proves the route.
+        if symptom.is_none()
+            && let Some(route) = tested_route
+        {
             let started = now - probed.latency.unwrap_or(probed.timeout);
             self.uplink.responded(slot, route, started);
         }
@@ -163,8 +154,7 @@ impl Verdicts {
         }
     }
 
-    /// Describes, for `explain`, the network path of a target's last check, and the other hosts
-    /// (*witnesses*) that were contacted to test the path. Returns `None` if the path is unknown.
+    /// Describes, for `explain`, the path of a target's last check and its witnesses.
     pub(crate) fn path_report(&self, cx: &Context<'_>, slot: Slot) -> Option<PathReport> {
         let path = self.deciding_path(cx, slot)?;
         let witnesses = path
@@ -196,8 +186,6 @@ impl Verdicts {
         paths.find(|path| lacked_uplink && path.is_cut()).or(own)
     }
 
-    /// Runs the monitor of this node's own network (`uplink`): requests the tests that are due for
-    /// slow checks, runs the monitor's timers, and acts on each of its outputs.
     pub(crate) fn turn_uplink(&mut self, cx: &mut Context<'_>) {
         while let Some(slot) = self.evidence.take_slow_check(cx) {
             self.request_test(cx.now, cx.active[slot.index()].path);
@@ -230,7 +218,6 @@ impl Verdicts {
                     let states = paths.into_iter().map(|(name, at)| (name, at.is_some()));
                     self.effects.push_back(Effect::Paths(states.collect()));
                 }
-                // The sinks that this node cannot reach, and leaves to other nodes to notify.
                 uplink::Output::Avoid(servers) => self.effects.push_back(Effect::Avoid(servers)),
             }
         }
@@ -245,9 +232,7 @@ impl Verdicts {
             .extend(in_empty_zones.map(|slot| Effect::GapChanged(*slot)));
     }
 
-    /// Contacts another host (a *witness*) to learn whether this node's own network works: dials a
-    /// server, pings a peer or probes a target. `address` is the server's IP address, if an earlier
-    /// attempt of the same test has resolved it.
+    /// `address` is a server's IP address, if an earlier attempt of the same test has resolved it.
     fn contact_witness(&mut self, cx: &mut Context<'_>, contact: Contact, address: Option<IpAddr>) {
         match contact {
             Contact::Server(server, is_ipv6) => {

@@ -1,12 +1,4 @@
 //! Classifies a check's result by how this node or its network could have caused it.
-//!
-//! - A *path* is the way that a check travels, such as public IPv4 or a proxy. A [`Route`](crate::uplink::Route) is a
-//!   path and one host on it.
-//! - A [`Symptom`] says how this node's network could have caused a failure: by `Silence` (no
-//!   response at all), a `Stall` (a response, then packet loss), a `Refusal` (by an offline router)
-//!   or in an `Unknown` way. A failure without a symptom, such as a 404, needs no proof.
-//! - An [`InconclusiveCause`] makes a check *inconclusive* (neither passed nor failed) without a
-//!   test of its path.
 
 use std::sync::Arc;
 
@@ -22,15 +14,8 @@ use crate::verdicts::recovery::outage_elsewhere;
 const NO_ROUTE: &str = "only other nodes have a route to this network";
 const STALE_ADDRESS: &str = "the last known address responds, but the name does not resolve";
 
-/// Whether a check never left this machine. Such a check has no `path`. Neither has one whose
-/// address is unknown, so the probe must also have reported that it was local, or an address.
-fn has_stayed_on_machine(probed: &Probed, path: Option<PathId>) -> bool {
-    path.is_none() && (probed.local || probed.address.is_some())
-}
-
-/// Classifies a failure by how this node's own network could have caused it. Returns `None` if the
-/// network cannot be to blame: the check has not failed, has not left this machine, or has failed
-/// because of the target's own response.
+/// Returns `None` if this node's network cannot be to blame: the check has not failed, has not left
+/// this machine, or has failed because of the target's own response.
 pub(super) fn symptom_of(
     probed: &Probed,
     result: CheckResult,
@@ -45,7 +30,8 @@ pub(super) fn symptom_of(
     if transit.is_forwarded {
         return Some(Symptom::Unknown);
     }
-    if has_stayed_on_machine(probed, path) {
+    // The check never left this machine. One whose address is unknown has no path either.
+    if path.is_none() && (probed.local || probed.address.is_some()) {
         return None;
     }
     // The proxy is unreachable or refuses this node, so no host behind it can respond.
@@ -106,17 +92,13 @@ fn describe_proxy_failure(probed: &Probed, reason: Reason) -> Option<Arc<str>> {
     }
 }
 
-fn is_prompt(probed: &Probed) -> bool {
-    probed.transit.handshake.is_none_or(|took| took <= PROMPT)
-}
-
 /// What a probe with this symptom shows about the connection to a target that serves as a witness.
 pub(super) fn witness_connection(probed: &Probed, symptom: Option<Symptom>) -> Connection {
     match symptom {
         Some(Symptom::Silence) => Connection::Failed("".into()),
         Some(Symptom::Refusal) => Connection::Refused,
         Some(Symptom::Stall | Symptom::Unknown) => Connection::Untestable,
-        None if is_prompt(probed) => Connection::Prompt,
+        None if probed.transit.handshake.is_none_or(|took| took <= PROMPT) => Connection::Prompt,
         None => Connection::Slow,
     }
 }

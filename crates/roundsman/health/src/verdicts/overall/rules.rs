@@ -1,13 +1,8 @@
-//! Combines the states of a target that is checked from each zone (`each`) into one *overall*
-//! state.
+//! Combines the states of a target's zones into its overall state, by `down_if`.
 //!
-//! The setting `down_if` says how many zones must see the target down: any, a majority, or all.
-//! Only zones with fresh [`Data`] count, but a zone whose data is awaited can delay the decision.
-//! For example, with `majority`, if `ap` sees the target down while `eu` and `us` are restarting,
-//! `ap` alone must not make it `down`.
-//!
-//! A zone's outage is *unconfirmed* if the target fails there, but too few of the zone's nodes have
-//! confirmed that. The zone's state is then `unknown`.
+//! Only zones with fresh [`Data`] count, but awaited ones can delay the decision. With `majority`,
+//! if `ap` sees the target down while `eu` and `us` are restarting, `ap` alone must not make it
+//! `down`.
 
 use std::sync::Arc;
 
@@ -36,7 +31,6 @@ pub(crate) struct ZoneState<'a> {
 }
 
 impl ZoneState<'_> {
-    /// Whether the zone has this state, and its data is fresh.
     pub(crate) fn sees_now(&self, state: State) -> bool {
         self.data == Data::Fresh && self.state == state
     }

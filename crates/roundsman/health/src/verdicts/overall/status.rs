@@ -1,12 +1,5 @@
-//! Decides on the overall status of a target that is checked from each zone (`each`), and writes
+//! Decides on the overall status of a target with [per-zone checks](super::Overalls), and writes
 //! it.
-//!
-//! - A zone's data is *fresh* if it has a recent result. A zone whose data is missing is *lost*.
-//! - A *partial outage* is a failure in too few zones to make the target `down`.
-//! - An *outage* is the state `down`, or `unknown` because too few voters have confirmed a failure
-//!   (an *unconfirmed* outage).
-//! - A *gap* is a time in which no node can check a target. Its cause is *permanent* if it lasts
-//!   until the config changes, such as a denied address.
 
 use base::{Duration, Slot, Wall};
 use model::{CheckResult, Detail, DownIf, InconclusiveReason, Reason, State, Status};
@@ -41,13 +34,22 @@ impl Verdicts {
         let current = self.newest_status(cx, slot);
         let wanted = self.wanted_status(cx, slot, settings, zones, &current, warnings);
 
-        // Track how long a new `down` has been delayed. Any other outcome resets the timer.
         let is_going_down = matches!(wanted, Some((State::Down, _))) && !current.is_outage();
         let timers = &mut self.overalls.down_delayed_since;
         let delayed_for = track_duration_of(timers, slot, cx.now, is_going_down);
 
         let Some((state, reason)) = wanted else {
-            self.handle_undecided(cx, slot, zones);
+            // The wait for a zone's data may expire, so evaluate the target again in a second.
+            if zones.iter().any(|zone| zone.data == Data::Awaited) {
+                self.overalls.due_next_second.insert(slot);
+            }
+
+            // The status stays, unless every zone has a permanent gap. `None` sorts before any cause.
+            let checks = self.overalls.zone_checks(slot).iter();
+            let causes = checks.map(|check| cx.row(*check).permanent_gap_cause());
+            if let Some(cause) = causes.min().flatten() {
+                self.declare_permanent_gap(cx, slot, cause);
+            }
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
 
@@ -66,20 +68,6 @@ impl Verdicts {
         }
     }
 
-    /// Handles a target whose zones allow no decision. Its status stays, with one exception: if
-    /// every zone has a permanent gap, the target becomes `unknown` with that cause.
-    fn handle_undecided(&mut self, cx: &mut Context<'_>, slot: Slot, zones: &[ZoneState<'_>]) {
-        // The wait for a zone's data may expire, so evaluate the target again in a second.
-        if zones.iter().any(|zone| zone.data == Data::Awaited) {
-            self.overalls.due_next_second.insert(slot);
-        }
-        if let Some(cause) = self.permanent_cause_in_all_zones(cx, slot) {
-            self.declare_permanent_gap(cx, slot, cause);
-        }
-    }
-
-    /// Replaces the `current` overall status with one that has this `state`, reason and detail, if they
-    /// differ.
     fn write_overall_status(
         &mut self,
         cx: &mut Context<'_>,
@@ -109,18 +97,6 @@ impl Verdicts {
             };
             self.write_without_votes(cx, slot, amended);
         }
-    }
-
-    /// If every zone has a permanent gap cause for the target, returns the one that sorts first.
-    fn permanent_cause_in_all_zones(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-    ) -> Option<InconclusiveReason> {
-        let checks = self.overalls.zone_checks(slot).iter();
-        let causes = checks.map(|check| cx.row(*check).permanent_gap_cause());
-        // `None` sorts before any cause.
-        causes.min().flatten()
     }
 
     /// The overall state and reason that the `zones` call for, given the current `status`. Returns `None` if
@@ -165,7 +141,8 @@ impl Verdicts {
     ) -> bool {
         has_lost_zone(zones)
             && status.state == State::Up
-            && self.is_partial_outage_unchanged(cx, slot, warnings)
+            && partial_reported_at(warnings, cx.row(slot))
+                .is_some_and(|at| !self.has_zone_entered(cx, slot, State::Down, at))
     }
 
     /// Whether a target that now looks `up` from its zones might not really have recovered.
@@ -187,19 +164,6 @@ impl Verdicts {
         // The zones may look up only because a zone's failure has not been replicated here yet.
         status.state == State::Down
             && self.may_zone_failure_be_in_transit(cx, slot, status.since, zones)
-    }
-
-    /// Whether a partial outage has been reported, and no further zone has gone down since.
-    fn is_partial_outage_unchanged(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        warnings: &Warnings,
-    ) -> bool {
-        let Some(reported_at) = partial_reported_at(warnings, cx.row(slot)) else {
-            return false;
-        };
-        !self.has_zone_entered(cx, slot, State::Down, reported_at)
     }
 
     /// Whether the zones may all look up only because one zone's failure has not reached this node
@@ -226,7 +190,6 @@ impl Verdicts {
         can_still_arrive && all_appear_up && !has_recovered()
     }
 
-    /// Whether the target has entered `state` in some zone at or after `since`.
     fn has_zone_entered(&self, cx: &Context<'_>, slot: Slot, state: State, since: Wall) -> bool {
         let checks = self.overalls.zone_checks(slot).iter();
         let mut checks = checks.map(|check| cx.row(*check));
@@ -264,9 +227,8 @@ fn reason_of_outage(zones: &[ZoneState<'_>]) -> Option<Reason> {
     reasons.min_by_key(|reason| (reason.is_silent(), *reason))
 }
 
-/// Returns the new state and reason of a target whose zones add up to neither `up` nor `down`, or
-/// `None` to keep its `status`. The only possible change is the start or the end of an
-/// *unconfirmed* outage: a failure that too few nodes have confirmed.
+/// The new status of a target whose zones add up to neither `up` nor `down`; `None` to keep it. The
+/// only possible change is the start or the end of an unconfirmed outage.
 fn status_while_undecided(
     down_if: DownIf,
     zones: &[ZoneState<'_>],
@@ -276,8 +238,6 @@ fn status_while_undecided(
     let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
 
     if is_up_somewhere {
-        // End an unconfirmed outage, unless some zone still has one, or the zones with fresh data
-        // add up to `down`.
         let are_fresh_zones_down = state_by_fresh_zones(down_if, zones) == Some(State::Down);
         let have_zones_cleared = !is_unconfirmed_somewhere && !are_fresh_zones_down;
         let ends_outage = status.is_unconfirmed() && have_zones_cleared;
@@ -289,7 +249,6 @@ fn status_while_undecided(
     }
 }
 
-/// The trace id of the check that has caused a status, if its detail has one.
 pub(super) fn trace_id_of(status: &Status) -> Option<u128> {
     Detail::trace_id(status.detail.as_ref()?.for_node())
 }

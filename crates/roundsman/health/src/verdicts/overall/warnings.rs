@@ -1,19 +1,8 @@
-//! Raises and ends the warnings of a target that is checked separately from each zone (`each`).
-//!
-//! Each zone checks a hidden target of its own, a *per-zone check*. The *overall* state combines
-//! them, and is `down` (a *full outage*) if as many zones fail as the setting `down_if` asks for.
-//! If fewer fail, the target stays `up` and has a *partial outage*, which raises a warning.
+//! Raises and ends the warning about a [partial outage](super::Overalls), and copies the warnings
+//! of the per-zone checks, such as an expiring certificate, to their target.
 //!
 //! Zones do not fail or recover at the same moment, so a full outage usually begins and ends as a
 //! partial one. The warning is therefore raised only once the partial outage has lasted.
-//!
-//! The target also inherits the warnings of its per-zone checks, such as an expiring certificate.
-//!
-//! All of this runs on the target's *owner*, the node that writes its status. A zone's [`Data`] is
-//! *fresh* if it has a recent result, *awaited* for a short time after that, and then *missing*. A
-//! peer's *watermarks* tell this node that the peer's results are recent. A zone's outage is
-//! *unconfirmed* if too few of its nodes have confirmed the failure. A *gap* is a time in which no
-//! node can check a target.
 
 use std::cmp::Reverse;
 
@@ -30,8 +19,6 @@ use crate::timing::SPREAD;
 use crate::verdicts::{Effect, Verdicts, Warnings};
 
 impl Verdicts {
-    /// Updates the warnings of a target that is checked from each zone: raises or ends the warning about a
-    /// partial outage, and copies the zones' own warnings to the target.
     pub(super) fn update_overall_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -64,9 +51,8 @@ impl Verdicts {
         }
     }
 
-    /// Returns the warning for a target that is up overall but fails in some zone, as when a shop
-    /// responds in `eu` but not in `us`. Also updates the timer of that partial outage, and
-    /// schedules another evaluation if the result may change with time alone.
+    /// Also updates the timer of the partial outage, and schedules another evaluation if the result
+    /// may change with time alone.
     fn decide_partial_warning(
         &mut self,
         cx: &Context<'_>,
@@ -79,14 +65,20 @@ impl Verdicts {
         let is_failing_somewhere = zones
             .iter()
             .any(|zone| zone.sees_now(State::Down) || zone.is_unconfirmed());
-        let is_partial =
-            is_up && is_failing_somewhere && !self.may_be_full_outage(cx, slot, settings, zones);
+        // If the fresh zones amount to `down`, which only the others hold back, the outage may yet
+        // prove to be a full one.
+        let may_be_full_outage = || {
+            state_by_fresh_zones(settings.down_if, zones) == Some(State::Down)
+                && !self.awaits_only_watermarks(cx, slot, settings, zones)
+        };
+        let is_partial = is_up && is_failing_somewhere && !may_be_full_outage();
         let timers = &mut self.overalls.partial_since;
         let partial_for = track_duration_of(timers, slot, cx.now, is_partial);
 
         // Keep a stored warning while the partial outage may continue. Also keep it while the whole
         // target is not up, because ending the warning then would look like a recovery.
-        if let Some(stored) = stored_partial_warning(warnings, cx.row(slot))
+        let stored = stored_warnings(warnings, cx.row(slot));
+        if let Some(stored) = warning_of_kind(stored, Kind::Condition(Condition::Partial))
             && (!is_up || self.may_partial_outage_continue(cx, slot, stored, zones))
         {
             if !is_failing_somewhere {
@@ -106,23 +98,6 @@ impl Verdicts {
         // It is too early to warn.
         self.overalls.due_next_second.insert(slot);
         None
-    }
-
-    /// Whether the zones with fresh data already amount to an overall `down`, which only the other
-    /// zones hold back. That does not count as a partial outage, because it may yet prove to be a
-    /// full one.
-    ///
-    /// The exception is just after this node's start, when healthy zones lack fresh data merely
-    /// because their watermarks have not arrived.
-    fn may_be_full_outage(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        settings: Settings,
-        zones: &[ZoneState<'_>],
-    ) -> bool {
-        state_by_fresh_zones(settings.down_if, zones) == Some(State::Down)
-            && !self.awaits_only_watermarks(cx, slot, settings, zones)
     }
 
     /// Whether it is too early to end the `warning` about a partial outage: some zone may still be
@@ -164,7 +139,7 @@ impl Verdicts {
     }
 
     /// Whether the overall state is undecided only because this node has just started, and still
-    /// awaits a healthy zone's first *watermark*: the report that the zone's results are recent.
+    /// awaits a healthy zone's first watermark.
     fn awaits_only_watermarks(
         &self,
         cx: &Context<'_>,
@@ -175,7 +150,6 @@ impl Verdicts {
         // The first watermark takes up to two intervals, and `verdict_time` is longer than that.
         let first_watermark_due_within = settings.verdict_time(cx.row(slot));
         let has_just_started = cx.continuity.running_for(cx.now) < first_watermark_due_within;
-        // Some zone was up at its last result, and this node still waits for its data.
         let awaits_healthy_zone = zones
             .iter()
             .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
@@ -213,63 +187,30 @@ impl Verdicts {
         settings: Settings,
         observed_for: Duration,
     ) -> bool {
-        self.have_other_zones_had_time_to_fail(cx, slot, observed_for)
-            && self.have_all_zones_had_time_to_recover(cx, slot, settings, observed_for)
-            && !Defect::PartialIsSilent.is_in(cx.defect)
-    }
-
-    /// Whether a partial outage is too old to be the start of a full one, in which the zones fail
-    /// one after another.
-    fn have_other_zones_had_time_to_fail(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        observed_for: Duration,
-    ) -> bool {
-        // The longer of two measures counts: `observed_for` restarts when the owner changes,
-        // whereas `stored_age` restarts when a further zone goes down.
-        let stored_age = self.zone_outage_age(cx, slot).unwrap_or_default();
         let (interval, timeout) = cx.row(slot).interval_and_timeout();
-        observed_for.max(stored_age) >= failure_time(interval, timeout)
-    }
 
-    /// Whether the target has been up for long enough that every zone could have recovered.
-    ///
-    /// After a full outage, a shop may be `up` again while `us` still needs one more passed check.
-    /// That is no reason for a warning. `observed_for` is how long this node has seen the target up
-    /// with a failing zone.
-    fn have_all_zones_had_time_to_recover(
-        &self,
-        cx: &Context<'_>,
-        slot: Slot,
-        settings: Settings,
-        observed_for: Duration,
-    ) -> bool {
-        let status = self.newest_status(cx, slot);
-        let is_first_status = status.transition <= 1;
-        if is_first_status {
-            // There was no outage to recover from.
-            return true;
+        // The other zones need one more check to fail, and its status must spread. The longer of two
+        // measures counts: `observed_for` restarts when the owner changes, whereas `stored_age`
+        // restarts when a further zone goes down.
+        let stored_age = self.zone_outage_age(cx, slot).unwrap_or_default();
+        if observed_for.max(stored_age) < interval + timeout + SPREAD {
+            return false;
         }
 
-        // `abs_diff` makes a status that a wrong clock has dated far in the future count as old.
-        // Such a status would otherwise delay the warning.
+        // After a full outage, a shop may be `up` again while `us` still needs one more pass.
+        // `abs_diff` keeps a status that a wrong clock has dated in the future from delaying the warning.
+        let status = self.newest_status(cx, slot);
         let status_age = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        let up_for = status_age.max(observed_for);
+        let recovery_time = interval * u32::from(settings.rise) + timeout + SPREAD;
+        let is_first_status = status.transition <= 1;
+        let may_be_recovering = !is_first_status && status_age.max(observed_for) < recovery_time;
 
-        let (interval, timeout) = cx.row(slot).interval_and_timeout();
-        up_for >= recovery_time(settings, interval, timeout)
+        !may_be_recovering && !Defect::PartialIsSilent.is_in(cx.defect)
     }
 }
 
-/// The warnings that are stored for a target.
 fn stored_warnings<'a>(warnings: &'a Warnings, row: &Row) -> &'a [Warning] {
     warnings.get(row.name()).map_or(&[], |stored| stored)
-}
-
-fn stored_partial_warning<'a>(warnings: &'a Warnings, row: &Row) -> Option<&'a Warning> {
-    let stored = stored_warnings(warnings, row);
-    warning_of_kind(stored, Kind::Condition(Condition::Partial))
 }
 
 fn warning_of_kind(warnings: &[Warning], kind: Kind) -> Option<&Warning> {
@@ -285,14 +226,4 @@ pub(super) fn partial_reported_at(warnings: &Warnings, row: &Row) -> Option<Wall
         Warning::Partial(since) => Some(*since),
         _ => None,
     })
-}
-
-/// How long a zone needs for its next check to fail, and for a write to reach all nodes (`SPREAD`).
-fn failure_time(interval: Duration, timeout: Duration) -> Duration {
-    interval + timeout + SPREAD
-}
-
-/// How long a zone needs to report a target as up again.
-fn recovery_time(settings: Settings, interval: Duration, timeout: Duration) -> Duration {
-    interval * u32::from(settings.rise) + timeout + SPREAD
 }

@@ -67,8 +67,7 @@ impl Verdicts {
         }
     }
 
-    /// Acts on the decision of a vote round: logs it, and writes the status that it calls for
-    /// together with the votes. Votes that arrive later are added to that status.
+    /// Logs a round's decision, and writes the status that it calls for together with the votes.
     fn act_on_decision(
         &mut self,
         cx: &mut Context<'_>,
@@ -133,8 +132,6 @@ impl Verdicts {
         self.expect_late_votes(cx, vote_round);
     }
 
-    /// Marks a target as `unknown` with the reason `unconfirmed`, because the voters have not
-    /// confirmed its failure. Also logs if a quorum was missing.
     fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         let missing_quorum = self.voting.report_missing_quorum(cx, vote_round);
@@ -184,7 +181,6 @@ impl Verdicts {
         decision
     }
 
-    /// Closes a round that has decided `down`, and writes that state with the votes.
     fn declare_down(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
         let slot = vote_round.slot;
         self.voting.close(slot);
@@ -207,9 +203,8 @@ impl Verdicts {
         }
     }
 
-    /// Handles a round in which the voters saw the target pass. The target keeps its state, and its
-    /// status is marked as `contested`. If this node keeps being outvoted, it yields the target, so
-    /// that the next node checks it.
+    /// The voters saw the target pass, so it keeps its state, and its status is marked as
+    /// `contested`.
     fn handle_outvoted(&mut self, cx: &mut Context<'_>, slot: Slot, votes: Votes) {
         let active = &mut cx.active[slot.index()];
         // Reset the streak, so that the target must fail `fall` more times before the next vote round.
@@ -276,7 +271,7 @@ fn decision_on_lone_down(vote_round: &VoteRound, decision: Decision) -> Decision
 fn is_refuted_without_majority(vote_round: &VoteRound) -> bool {
     // A pass proves that the target works, whereas a timeout proves only that one network path is broken.
     let is_refuted_timeout =
-        vote_round.reason.is_timeout() && vote_round.has_more_passes_than_failures();
+        vote_round.reason.is_timeout() && vote_round.passes() > vote_round.failures();
     // One pass means that a peer has received the job's heartbeat, which has not been replicated here yet.
     let is_refuted_miss = vote_round.reason.is_missed() && vote_round.has_any_pass();
     is_refuted_timeout || is_refuted_miss

@@ -1,23 +1,4 @@
-//! The table of vote rounds, and the rules that decide them.
-//!
-//! When a failed check would mark a target as down, its *owner* (the node that checks it) opens a
-//! round. It asks a few peers, the *voters*, to probe the target too. A voter *abstains* by sending
-//! an inconclusive result. The possible decisions are:
-//!
-//! - *Down* if a strict majority of the voters and the owner saw a failure, and there is a
-//!   *quorum*: more than half of all members have sent a packet since the first failure. The quorum
-//!   shows that the owner is not on the small side of a partition.
-//! - *Outvoted* if a strict majority saw the target pass.
-//! - *Unconfirmed* at the deadline. Until then the round is *running*. Afterwards it is *overdue*,
-//!   and stays open for late votes. The target's next failure replaces it with a new round.
-//!
-//! With two voters, one failure vote thus suffices for *down*, and it takes two passes to outvote
-//! the owner. A missing vote does not lower the majority. In a two-node cluster, a node may decide
-//! alone (`cluster/quorum.rs`).
-//!
-//! A *streak* is the run of failures that has led to a round. A *slot* is a target's index on this
-//! node. A mass outage opens thousands of rounds, so [`VoteRounds`] keeps indexes to find those
-//! that need attention.
+//! The table of [`VoteRound`]s, and the rules that decide them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +15,6 @@ const VOTE_ROUNDS_MAX: usize = 100_000;
 /// The quorum then rests on this node's own count.
 pub(super) const NO_REPORTED_MEMBERS: usize = 0;
 
-/// The decision of a vote round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
     /// A majority saw a failure, and a quorum of members responded.
@@ -59,7 +39,17 @@ impl Decision {
     }
 }
 
-/// A verdict that is waiting for votes.
+/// A `down` that waits for votes. The failure may be the owner's own fault, so it asks a few peers,
+/// the *voters*, to probe the target once. Their results are the *votes*, and an inconclusive one
+/// *abstains*. If the target is restricted to zones, only their nodes take part: the *electorate*.
+///
+/// `Down` needs a strict majority of the voters and the owner, and a *quorum*: more than half of
+/// all members have sent a packet since the first failure, so the owner is not on the small side of
+/// a partition. With two voters, one failure vote thus suffices, and it takes two passes to outvote
+/// the owner. A missing vote does not lower the majority.
+///
+/// A round is *running* until its deadline. Afterwards it is *overdue*, and stays open for late
+/// votes until the target's next failure replaces it.
 #[derive(Clone, Debug)]
 pub(crate) struct VoteRound {
     pub(crate) id: u64,
@@ -88,10 +78,8 @@ pub(crate) struct VoteRound {
     pub(crate) stage: Stage,
 }
 
-/// The progress of a vote round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
-    /// The requests were sent.
     Requested,
     /// The request was repeated to voters that had not responded.
     Reminded,
@@ -100,7 +88,7 @@ pub(crate) enum Stage {
     Overdue,
 }
 
-/// All open vote rounds.
+/// All open vote rounds. A mass outage opens thousands, so indexes find those that need attention.
 #[derive(Debug, Default)]
 pub(crate) struct VoteRounds {
     by_id: BTreeMap<u64, VoteRound>,
@@ -146,8 +134,7 @@ impl VoteRounds {
             }
         }
 
-        // Enter the round in all indexes. It counts as changed, because inherited votes may decide it at
-        // once.
+        // The round counts as changed, because inherited votes may decide it at once.
         let id = vote_round.id;
         self.id_of_slot.insert(vote_round.slot, id);
         self.timers.insert((vote_round.next_timer(), id));
@@ -157,7 +144,6 @@ impl VoteRounds {
         Some(id)
     }
 
-    /// Removes a slot's round from the table and all its indexes, and returns it.
     pub(crate) fn close(&mut self, slot: Slot) -> Option<VoteRound> {
         let id = self.id_of_slot.remove(&slot)?;
         let vote_round = self.by_id.remove(&id)?;
@@ -177,12 +163,10 @@ impl VoteRounds {
         }
     }
 
-    /// The electorates (sets of zones, or `None` for the whole cluster) in which a round awaits a quorum.
     pub(crate) fn electorates_awaiting_quorum(&self) -> impl Iterator<Item = Option<&Zones>> {
         self.awaiting_quorum.keys().map(Option::as_ref)
     }
 
-    /// The open round of a slot.
     pub(crate) fn get(&self, slot: Slot) -> Option<&VoteRound> {
         self.by_id.get(self.id_of_slot.get(&slot)?)
     }
@@ -295,20 +279,8 @@ impl VoteRounds {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         candidates.extend(expired.map(|(_, id)| *id));
 
-        self.add_rounds_that_may_have_quorum(&mut candidates, is_quorate);
-        candidates
-    }
-
-    /// Adds to `candidates` the waiting rounds that may now have their *quorum*: a packet from a
-    /// majority of the members since the round's first failure.
-    ///
-    /// This ignores the member counts that voters have reported, which can only raise the quorum.
-    /// It may thus add too many rounds, but never too few.
-    fn add_rounds_that_may_have_quorum(
-        &self,
-        candidates: &mut BTreeSet<u64>,
-        is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
-    ) {
+        // The member counts that voters have reported can only raise the quorum. Ignoring them may
+        // thus add too many rounds, but never too few.
         for (zones, rounds) in &self.awaiting_quorum {
             // The rounds are sorted by first failure. Once one lacks a quorum, all later ones do.
             let quorate = rounds.iter().take_while(|(failing_since, _)| {
@@ -316,6 +288,7 @@ impl VoteRounds {
             });
             candidates.extend(quorate.map(|(_, id)| *id));
         }
+        candidates
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
@@ -371,7 +344,6 @@ impl VoteRound {
         self.stage != Stage::Overdue
     }
 
-    /// Whether `node` is one of the voters, and has not voted yet.
     pub(super) fn awaits_vote_of(&self, node: NodeId) -> bool {
         self.voters.get(&node).is_some_and(Option::is_none)
     }
@@ -421,7 +393,6 @@ impl VoteRound {
         }
     }
 
-    /// The voters that have not voted yet.
     pub(super) fn silent_voters(&self) -> impl Iterator<Item = NodeId> {
         self.voters
             .iter()
@@ -433,13 +404,13 @@ impl VoteRound {
         self.voters.values().flatten().map(|(result, _)| *result)
     }
 
-    fn passes(&self) -> usize {
+    pub(super) fn passes(&self) -> usize {
         self.results()
             .filter(|result| *result == CheckResult::Passed)
             .count()
     }
 
-    fn failures(&self) -> usize {
+    pub(super) fn failures(&self) -> usize {
         self.results()
             .filter(|result| matches!(result, CheckResult::Failed(_)))
             .count()
@@ -451,14 +422,8 @@ impl VoteRound {
         votes * 2 > voters_and_owner
     }
 
-    /// Whether any voter saw the target pass.
     pub(crate) fn has_any_pass(&self) -> bool {
         self.passes() > 0
-    }
-
-    /// Whether more voters saw the target pass than fail.
-    pub(crate) fn has_more_passes_than_failures(&self) -> bool {
-        self.passes() > self.failures()
     }
 
     fn has_enough_failures(&self) -> bool {

@@ -1,23 +1,8 @@
-//! The voter's side of a vote round: probes made at another node's request.
-//!
-//! Before a target's *owner* (the node that checks it) writes `down`, it opens a *vote round* and
-//! asks a few peers to probe the target too. Each of them sends its result back as a *vote*, or
-//! *abstains* by sending an inconclusive result. `votes.rs` counts the votes.
-//!
-//! These *confirmation probes* are *extra probes*: they run outside the schedule and do not count
-//! as checks. A node also makes extra probes for itself, to test its network or a target that it
-//! could not check. The *agent* runs all probes, and a *ticket* matches each result to its probe.
+//! The voter's side of a [`VoteRound`](super::rounds::VoteRound): probes at another node's request.
 //!
 //! In a mass outage, the requests could swamp a voter. They are therefore queued, and served at up
-//! to twice the node's own check rate, which suffices even if every target fails. Near its
-//! concurrency limit, a node serves only 50 a second. Three rules avoid wasted probes:
-//!
-//! - A repeated request keeps its position and is answered for its newest round.
-//! - Old requests for targets that are already down are dropped.
-//! - Each node works in a different order, so one voter has often settled a round before the other
-//!   gets to it.
-//!
-//! Drive it with [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`].
+//! to twice the node's own check rate, which suffices even if every target fails. Drive it with
+//! [`Verdicts::vote_requested`] and [`Verdicts::make_confirmation_probes`].
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -52,17 +37,8 @@ struct Requester {
     vote_round: u64,
 }
 
-impl Requester {
-    /// This node itself. No vote is sent for its own probes, so the round is never read.
-    const fn this_node(me: NodeId) -> Self {
-        Self {
-            node: me,
-            vote_round: 0,
-        }
-    }
-}
-
-/// The queued and running probes that peers have requested from this node, to get its votes.
+/// The queued and running *extra probes*, which run outside the schedule and do not count as
+/// checks. They serve a peer's vote request, or test this node's own network.
 #[derive(Debug, Default)]
 pub(in crate::verdicts) struct ConfirmationProbes {
     /// Queued requests, each with the time at which it first arrived.
@@ -88,6 +64,7 @@ impl ConfirmationProbes {
     /// queued one replaces it, but keeps its arrival time.
     fn enqueue(&mut self, now: Time, me: NodeId, from: NodeId, request: VoteRequest) {
         // The hash includes this node's id, so each voter serves its queue in a different order.
+        // One has then often settled a round before the other gets to it.
         let mut bytes = me.0.to_le_bytes().to_vec();
         bytes.extend_from_slice(request.target.as_bytes());
         let key = (hash64(&bytes), from, Arc::clone(&request.target));
@@ -165,6 +142,22 @@ fn slot_to_probe(cx: &Context<'_>, request: &VoteRequest) -> Option<Slot> {
     })
 }
 
+/// Sends a vote. `probed_slot` is `None` if this node abstains without having probed the
+/// target.
+fn send_vote(cx: &mut Context<'_>, to: Requester, probed_slot: Option<Slot>, result: CheckResult) {
+    // Report how many members there are. A requester that has lost its disk knows too few, and
+    // would otherwise mistake a few peers for a majority.
+    let zones = probed_slot.and_then(|slot| cx.zones_of(slot));
+    let members = cx.members().quorum_in(zones).members();
+
+    let reply = Section::VoteReply(VoteReply {
+        vote_round: to.vote_round,
+        result,
+        members: u16::try_from(members).expect("the member count fits"),
+    });
+    cx.cluster.send_section(to.node, &reply);
+}
+
 impl Verdicts {
     /// Queues a peer's request for a vote, unless it repeats a request whose probe is already running.
     pub(crate) fn vote_requested(
@@ -208,7 +201,11 @@ impl Verdicts {
         {
             // Drop an old request if the other voters have meanwhile decided its round.
             let waited = cx.now.since(arrived_at);
-            if waited > VOTE_QUEUED && self.is_already_down(cx, &request.target) {
+            let is_down = || {
+                let entry = cx.known(&request.target);
+                entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
+            };
+            if waited > VOTE_QUEUED && is_down() {
                 continue;
             }
             // A long wait is a sign that this node is overloaded.
@@ -217,39 +214,29 @@ impl Verdicts {
             }
 
             self.confirmation_probes.tokens -= 1;
-            self.serve_vote_request(cx, from, &request);
-        }
-    }
-
-    /// Whether the target is already down, so that no further vote is needed.
-    fn is_already_down(&self, cx: &Context<'_>, target: &str) -> bool {
-        let entry = cx.known(target);
-        entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
-    }
-
-    /// Starts the probe that a peer has requested, or abstains.
-    fn serve_vote_request(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
-        let requester = Requester {
-            node: from,
-            vote_round: request.vote_round,
-        };
-
-        if let Some(slot) = slot_to_probe(cx, request) {
-            self.start_extra_probe(cx, requester, slot);
-        } else {
-            let abstention = CheckResult::Inconclusive(InconclusiveReason::Unable);
-            let probed_slot = None;
-            self.send_vote(cx, requester, probed_slot, abstention);
+            let requester = Requester {
+                node: from,
+                vote_round: request.vote_round,
+            };
+            if let Some(slot) = slot_to_probe(cx, &request) {
+                self.start_extra_probe(cx, requester, slot);
+            } else {
+                let abstention = CheckResult::Inconclusive(InconclusiveReason::Unable);
+                send_vote(cx, requester, None, abstention);
+            }
         }
     }
 
     /// Probes a target once to test this node's own path. The probe belongs to no vote round.
     pub(in crate::verdicts) fn probe_for_self(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        self.start_extra_probe(cx, Requester::this_node(cx.members().me), slot);
+        // No vote is sent for this node's own probes, so the round is never read.
+        let requester = Requester {
+            node: cx.members().me,
+            vote_round: 0,
+        };
+        self.start_extra_probe(cx, requester, slot);
     }
 
-    /// Starts one probe of a target outside the schedule. [`Self::handle_extra_probe_result`]
-    /// handles its result.
     fn start_extra_probe(&mut self, cx: &mut Context<'_>, requester: Requester, slot: Slot) {
         // The agent needs the target's definition first, unless it is already probing the target.
         let is_prepared = cx.is_checked_here(slot) || self.has_extra_probe(slot);
@@ -270,60 +257,12 @@ impl Verdicts {
             .push_back(Effect::Probe(Check { slot, ticket, due }));
     }
 
-    /// Whether an extra probe of the target is running, for a peer or for this node itself.
     pub(crate) fn has_extra_probe(&self, slot: Slot) -> bool {
         self.confirmation_probes.running_for(slot).next().is_some()
     }
 
-    /// Sends a vote. `probed_slot` is `None` if this node abstains without having probed the
-    /// target.
-    fn send_vote(
-        &mut self,
-        cx: &mut Context<'_>,
-        to: Requester,
-        probed_slot: Option<Slot>,
-        result: CheckResult,
-    ) {
-        // Report how many members there are. A requester that has lost its disk knows too few, and
-        // would otherwise mistake a few peers for a majority.
-        let zones = probed_slot.and_then(|slot| cx.zones_of(slot));
-        let members = cx.members().quorum_in(zones).members();
-
-        let reply = Section::VoteReply(VoteReply {
-            vote_round: to.vote_round,
-            result,
-            members: u16::try_from(members).expect("the member count fits"),
-        });
-        cx.cluster.send_section(to.node, &reply);
-    }
-
-    /// Sends the result of a probe as a vote, and logs it unless the target has been deleted
-    /// meanwhile.
-    fn send_and_log_vote(
-        &mut self,
-        cx: &mut Context<'_>,
-        requester: Requester,
-        slot: Slot,
-        result: CheckResult,
-    ) {
-        self.send_vote(cx, requester, Some(slot), result);
-
-        let to = cx.members().name_of(requester.node);
-        if let Some(row) = cx.targets.rows().get(slot) {
-            let target = row.shared_name();
-            self.effects.push_back(Effect::Event(LogEvent::VoteSent {
-                target,
-                vote_round: requester.vote_round,
-                to,
-                result,
-            }));
-        }
-    }
-
-    /// Handles the result of an *extra probe*, one outside the schedule. Records what the result
-    /// shows about this node's network, and sends a vote if a peer has requested the probe.
-    ///
-    /// Returns `false`, and does nothing, if `probed` is not from an extra probe.
+    /// Records what an extra probe shows about this node's network, and sends a vote if a peer has
+    /// requested it. Returns `false`, and does nothing, if `probed` is from a regular check.
     pub(crate) fn handle_extra_probe_result(
         &mut self,
         cx: &mut Context<'_>,
@@ -337,9 +276,17 @@ impl Verdicts {
 
         let result = streak::evaluate(probed);
         let vote = self.judge_extra_probe(cx, probed, result);
-        let is_for_peer = requester.node != cx.members().me;
-        if is_for_peer {
-            self.send_and_log_vote(cx, requester, slot, vote);
+        if requester.node != cx.members().me {
+            send_vote(cx, requester, Some(slot), vote);
+            // The target may have been deleted meanwhile.
+            if let Some(row) = cx.targets.rows().get(slot) {
+                self.effects.push_back(Effect::Event(LogEvent::VoteSent {
+                    target: row.shared_name(),
+                    vote_round: requester.vote_round,
+                    to: cx.members().name_of(requester.node),
+                    result: vote,
+                }));
+            }
         }
 
         // Let the agent drop the target's definition, unless regular checks or other votes still need it.

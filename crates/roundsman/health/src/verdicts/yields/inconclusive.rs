@@ -1,9 +1,4 @@
-//! Handles *inconclusive* checks, which neither pass nor fail: retries them, and decides when to
-//! *yield* the target to the next node.
-//!
-//! - A *gap* is a time in which no node gets a result for a target.
-//! - A *streak* is a run of results that has not changed the status yet.
-//! - A *registry* is the server that a `domain` target asks for its expiry date.
+//! Retries inconclusive checks, and decides when to [yield](Yields) their targets.
 
 use std::sync::Arc;
 
@@ -57,8 +52,6 @@ impl Yields {
 }
 
 impl Verdicts {
-    /// Handles a check that has neither passed nor failed. Records why the target has no result,
-    /// and gives the target up (*yields* it) if another node may do better.
     pub(in crate::verdicts) fn count_inconclusive(
         &mut self,
         cx: &mut Context<'_>,
@@ -95,7 +88,6 @@ impl Verdicts {
         }
     }
 
-    /// Describes why a target has no result, after an inconclusive check.
     fn cause_of_inconclusive(
         &self,
         cx: &Context<'_>,
@@ -120,8 +112,7 @@ impl Verdicts {
         cause
     }
 
-    /// Requests the retries that are due, expires chains of yields, and may probe one yielded
-    /// target. Call it once a second.
+    /// Call it once a second.
     pub(in crate::verdicts) fn retry_inconclusive(&mut self, cx: &mut Context<'_>) {
         while let Some(slot) = self.yields.take_due_retry(cx.now) {
             self.effects.push_back(Effect::CheckSoon(slot));
@@ -129,9 +120,8 @@ impl Verdicts {
         let unchained = self.yields.expire_chains(cx.now);
         self.effects.extend(unchained.map(Effect::GapChanged));
 
-        // The uplink is *contradicted* if peers keep reaching targets that time out here. This node
-        // may then have yielded all its targets, and no regular check would notice when its network
-        // works again.
+        // This node may have yielded all its targets, and no regular check would notice when its
+        // network works again.
         if self.uplink.is_contradicted()
             && let Some(slot) = cx.slot_of(self.yields.next_to_probe())
             && cx.may_probe(slot)

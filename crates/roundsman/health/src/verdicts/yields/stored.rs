@@ -1,9 +1,4 @@
-//! Encodes the yields in the store, and applies their changes.
-//!
-//! - A node *yields* a target to pass it on to the next node, and *takes it back* by deleting the
-//!   entry.
-//! - A [`YieldChain`] measures how long a target has been passed from owner to owner, so that its
-//!   *gap* (the time without a result) is reported sooner.
+//! Encodes the [`Yields`] in the store, and applies their changes.
 
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
