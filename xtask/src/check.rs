@@ -1,5 +1,6 @@
 //! Static checks.
 
+mod alerts;
 mod dependency_comments;
 pub(crate) mod file_names;
 pub(crate) mod layers;

@@ -231,7 +231,8 @@ pub(crate) fn run() -> Result<()> {
             "layers: {} crates, all imports are allowed",
             metadata.packages.len()
         );
-        return super::modules::run();
+        super::modules::run()?;
+        return super::alerts::run();
     }
     bail!("{}", errors.join("\n  "))
 }

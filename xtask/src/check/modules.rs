@@ -31,7 +31,7 @@ const ROOTS: [&str; 2] = ["lib.rs", "main.rs"];
 const FACADES: [(&str, &str); 2] = [("alerting", "alerts"), ("packet", "cluster")];
 
 /// The text of each source file of a crate, by its path below `src`.
-type Files = BTreeMap<String, String>;
+pub(super) type Files = BTreeMap<String, String>;
 
 pub(crate) fn run() -> Result<()> {
     let architecture = fs::read_to_string(root().join("ARCHITECTURE.md"))?;
@@ -51,7 +51,7 @@ pub(crate) fn run() -> Result<()> {
 }
 
 /// The modules in the diagram of a crate, highest first. Each line has a mark, a module and its description.
-fn diagram<'a>(markdown: &'a str, name: &str) -> Result<Vec<&'a str>> {
+pub(super) fn diagram<'a>(markdown: &'a str, name: &str) -> Result<Vec<&'a str>> {
     let (_, rest) = markdown
         .split_once(&format!("```text\n{name}/src\n"))
         .with_context(|| format!("no diagram begins with '{name}/src'"))?;
@@ -62,12 +62,12 @@ fn diagram<'a>(markdown: &'a str, name: &str) -> Result<Vec<&'a str>> {
 }
 
 /// The Markdown of the `//!` comment that begins a file.
-fn file_comment(source: &str) -> String {
+pub(super) fn file_comment(source: &str) -> String {
     let lines = source.lines().map_while(|line| line.strip_prefix("//!"));
     Vec::from_iter(lines.map(str::trim)).join("\n")
 }
 
-fn check(name: &str, layers: &[&str], files: &Files) -> Result<()> {
+pub(super) fn check(name: &str, layers: &[&str], files: &Files) -> Result<()> {
     let mut errors = errors(layers, files);
     // The root of `web` assembles the router, which its listeners use.
     if name != "web" {
@@ -89,7 +89,7 @@ fn subjects_of_api(files: &Files) -> usize {
     below.filter(|it| !it.contains('/')).count()
 }
 
-fn files_of(name: &str) -> Result<Files> {
+pub(super) fn files_of(name: &str) -> Result<Files> {
     let folder = root().join(format!("crates/roundsman/{name}/src"));
     let mut files = Files::new();
     read(&folder, &folder, &mut files)?;
