@@ -14,6 +14,7 @@ use testkit::account::{Thread, rss_kib};
 
 use crate::stall::{Detector, PERIOD_NS, Sample, Stalls};
 
+const LOOP_THREAD: &str = "driver";
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Interrupts the benchmark when its standard input closes.
@@ -121,13 +122,20 @@ impl State {
     }
 }
 
+/// The CPU time that a node's event loop has used so far.
+pub(crate) fn loop_seconds(pid: u32) -> f64 {
+    let threads = Thread::all_of(pid);
+    let event_loop = threads.iter().find(|thread| thread.name == LOOP_THREAD);
+    event_loop.and_then(Thread::cpu_ns).unwrap_or(0) as f64 / 1e9
+}
+
 impl Watched {
     fn sample(&mut self, pid: u32, rescans: bool) {
         let is_probe = |thread: &&Thread| thread.name.starts_with("probe-");
         if rescans || !self.threads.iter().any(|thread| is_probe(&thread)) {
             self.threads = Thread::all_of(pid);
         }
-        let event_loop = self.threads.iter().find(|thread| thread.name == "driver");
+        let event_loop = self.threads.iter().find(|thread| thread.name == LOOP_THREAD);
         let probes = self.threads.iter().filter(is_probe);
         if let Some(loop_ns) = event_loop.and_then(Thread::cpu_ns) {
             let probes_ns = probes.filter_map(Thread::cpu_ns).sum();

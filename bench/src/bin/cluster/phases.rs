@@ -12,6 +12,7 @@ use roundsman_bench::wire::now_ns;
 use testkit::account;
 
 use crate::cluster::Cluster;
+use crate::monitor::loop_seconds;
 use crate::report::{Measurement, Usage};
 use crate::scenario::{FAILING_TENTHS, Phase, revision_label, target_name};
 
@@ -60,6 +61,7 @@ pub(crate) fn measure(cluster: &mut Cluster, phase: Phase) -> Result<Measurement
 fn usage(pid: u32) -> Result<Usage> {
     Ok(Usage {
         cpu_s: account::cpu_seconds(pid),
+        loop_s: loop_seconds(pid),
         written_bytes: account::bytes_written(pid)?,
         rss_kib: account::rss_kib(pid),
         peak_kib: account::peak_kib(pid),

@@ -41,6 +41,8 @@ impl Run {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Usage {
     pub(crate) cpu_s: f64,
+    /// The part of that time which the event loop has used.
+    pub(crate) loop_s: f64,
     pub(crate) written_bytes: u64,
     pub(crate) rss_kib: u64,
     pub(crate) peak_kib: u64,
@@ -51,6 +53,7 @@ impl Usage {
     pub(crate) fn since(self, before: &Self) -> Self {
         Self {
             cpu_s: self.cpu_s - before.cpu_s,
+            loop_s: self.loop_s - before.loop_s,
             written_bytes: self.written_bytes - before.written_bytes,
             ..self
         }

@@ -50,6 +50,8 @@ enum Preset {
     Busy,
     /// 10,000 targets from one zone and from three
     Zones,
+    /// An outage of 50,000 targets with one sink, and with 20 filtered ones
+    Sinks,
     /// 1,000,000 targets on 1 and 3 nodes, checked every 5 minutes
     Million,
 }
@@ -58,8 +60,8 @@ enum Preset {
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Predefined runs
-    #[arg(long, value_delimiter = ',', default_value = "idle,busy,zones,million")]
-    #[arg(conflicts_with_all = ["targets", "nodes", "interval", "zones", "phases", "busy"])]
+    #[arg(long, value_delimiter = ',', default_value = "idle,busy,zones,sinks,million")]
+    #[arg(conflicts_with_all = ["targets", "nodes", "interval", "zones", "sinks", "phases", "busy"])]
     preset: Vec<Preset>,
     /// Number of targets; replaces the presets
     #[arg(long, value_parser = value_parser!(u32).range(1..=10_000_000))]
@@ -73,6 +75,9 @@ pub(crate) struct Selection {
     /// Spread the nodes over up to this many zones, and check every target from each
     #[arg(long, requires = "targets", default_value_t = 0)]
     zones: u16,
+    /// Numbers of sinks, one run each; several sinks divide the targets by their filters
+    #[arg(long, requires = "targets", value_delimiter = ',', default_value = "1", value_parser = value_parser!(u16).range(1..=100))]
+    sinks: Vec<u16>,
     /// Phases, in order
     #[arg(long, requires = "targets", value_delimiter = ',', default_values_t = ALL_PHASES)]
     phases: Vec<Phase>,
@@ -109,12 +114,14 @@ impl Selection {
         let Some(targets) = self.targets else {
             return self.preset.iter().flat_map(Preset::scenarios).collect();
         };
-        let scenario = |&nodes: &u16| Scenario {
+        let scenario = |nodes: u16, sinks: u16| Scenario {
+            sinks,
             zones: self.zones.min(nodes),
             is_busy: self.busy,
             ..Scenario::new(targets, nodes, self.interval, &self.phases)
         };
-        self.nodes.iter().map(scenario).collect()
+        let with_each_sinks = |&nodes| self.sinks.iter().map(move |&sinks| scenario(nodes, sinks));
+        self.nodes.iter().flat_map(with_each_sinks).collect()
     }
 }
 
@@ -130,6 +137,10 @@ impl Preset {
             zones,
             ..Scenario::new(10_000, zones, 60, &[Steady])
         };
+        let sinks = |sinks| Scenario {
+            sinks,
+            ..Scenario::new(50_000, 1, 60, &[Outage])
+        };
         let million = |nodes| {
             let phases = [Steady, Reads, Reload, Kill, Join];
             Scenario::new(1_000_000, nodes, 300, &phases)
@@ -138,6 +149,7 @@ impl Preset {
             Self::Idle => [1, 3, 6].map(idle).into(),
             Self::Busy => [3, 6].map(busy).into(),
             Self::Zones => [1, 3].map(zones).into(),
+            Self::Sinks => [1, 20].map(sinks).into(),
             Self::Million => [1, 3].map(million).into(),
         }
     }
@@ -151,6 +163,7 @@ pub(crate) struct Scenario {
     pub(crate) interval_s: u32,
     pub(crate) retry_interval_s: Option<u32>,
     pub(crate) fall: u16,
+    pub(crate) sinks: u16,
     /// Zero if zones are not used.
     pub(crate) zones: u16,
     pub(crate) is_busy: bool,
@@ -180,6 +193,7 @@ impl Scenario {
             interval_s,
             retry_interval_s: None,
             fall: 1,
+            sinks: 1,
             zones: 0,
             is_busy: false,
             is_baseline: false,
@@ -196,6 +210,17 @@ impl Scenario {
     pub(crate) fn failing(&self) -> u32 {
         let failing = (0..self.targets).filter(|&index| is_in_tenths(index, FAILING_TENTHS));
         failing.count() as u32
+    }
+
+    /// The `match` of a sink. Each of the 100 groups goes to one sink.
+    fn filter(&self, sink: u16) -> String {
+        if self.sinks == 1 {
+            return String::new();
+        }
+        // The last digit decides whether a group fails, so swap the digits to involve every sink.
+        let groups = (0..100).filter(|group| (group % 10 * 10 + group / 10) % self.sinks == sink);
+        let groups = Vec::from_iter(groups.map(|group| format!("g{group}")));
+        format!(", match: {{ group: [{}] }}", groups.join(", "))
     }
 
     /// The config file of all nodes. Only the first target depends on `revision`.
@@ -215,9 +240,13 @@ impl Scenario {
         let mut text = format!(
             "api: {{ token: {TOKEN} }}
 defaults: {{ interval: {interval}s, timeout: {timeout}s, fall: {fall}, rise: 1{retries}{from} }}
-alerts: [{{ name: hook, webhook: 'http://{webhook}/' }}]
+alerts:
 "
         );
+        for sink in 0..self.sinks {
+            let filter = self.filter(sink);
+            let _ = writeln!(text, "- {{ name: hook{sink}, webhook: 'http://{webhook}/'{filter} }}");
+        }
         if self.zones > 0 {
             text += "node: { zone: '${ZONE}' }\n";
         }
@@ -247,6 +276,9 @@ impl fmt::Display for Scenario {
         write!(f, ", {} node{}", self.nodes, plural(self.nodes))?;
         if self.zones > 0 {
             write!(f, ", {} zone{}", self.zones, plural(self.zones))?;
+        }
+        if self.sinks > 1 {
+            write!(f, ", {} sinks", self.sinks)?;
         }
         if self.fall > 1 {
             write!(f, ", fall {}", self.fall)?;
@@ -294,7 +326,7 @@ mod tests {
 
     #[test]
     fn presets_are_the_default_and_reject_options_that_they_would_ignore() {
-        assert_eq!(scenarios("cluster").unwrap().len(), 9);
+        assert_eq!(scenarios("cluster").unwrap().len(), 11);
         assert_eq!(scenarios("cluster --preset zones").unwrap().len(), 2);
         assert!(scenarios("cluster --nodes 3").is_err());
         assert!(scenarios("cluster --preset idle --busy").is_err());

@@ -15,7 +15,7 @@ struct Row {
     result: fn(&Run, &[Run]) -> Option<String>,
 }
 
-const ROWS: [Row; 10] = [
+const ROWS: [Row; 11] = [
     Row {
         name: "False deaths",
         goal: "0",
@@ -29,6 +29,13 @@ const ROWS: [Row; 10] = [
         applies_to: |_| true,
         phases: &[Phase::Outage, Phase::Recovery],
         result: alerts_and_gap,
+    },
+    Row {
+        name: "CPU of the event loop in the outage, relative to one sink",
+        goal: "1.3× with 20 filtered sinks",
+        applies_to: |scenario| scenario.sinks > 1,
+        phases: &[Phase::Outage],
+        result: loop_with_sinks,
     },
     Row {
         name: "Bytes sent per state change and node",
@@ -156,6 +163,19 @@ fn alerts_and_gap(run: &Run, _: &[Run]) -> Option<String> {
     })
 }
 
+fn loop_with_sinks(run: &Run, runs: &[Run]) -> Option<String> {
+    let loop_s = |run: &Run| -> Option<f64> {
+        Some(run.get(Phase::Outage)?.nodes.iter().map(|node| node.loop_s).sum())
+    };
+    let load = |it: &Scenario| (it.targets, it.nodes, it.interval_s, it.is_busy, it.is_baseline);
+    let is_base = |it: &&Run| it.scenario.sinks == 1 && load(&it.scenario) == load(&run.scenario);
+    let seconds = loop_s(run)?;
+    Some(match runs.iter().find(is_base).and_then(loop_s) {
+        Some(base) => format!("{seconds:.2} s against {base:.2} s, {:.2}×", seconds / base),
+        None => format!("{seconds:.2} s"),
+    })
+}
+
 fn written(run: &Run, _: &[Run]) -> Option<String> {
     let kb = run.get(Phase::Outage)?.written_kb_per_node();
     Some(if kb > 0.0 {
@@ -208,6 +228,7 @@ mod tests {
     fn run(nodes: u16, phases: &[Phase], cpu_s: f64) -> Run {
         let usage = Usage {
             cpu_s,
+            loop_s: cpu_s,
             written_bytes: 600_000,
             rss_kib: 51_200,
             peak_kib: 102_400,
