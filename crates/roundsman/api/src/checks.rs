@@ -115,6 +115,9 @@ pub struct Explanation {
     /// The target's sinks that are outside their hours, with the time when those begin.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub closed_sinks: BTreeMap<String, Time>,
+    /// What each sink makes of the target's open alerts. Absent for a caller without credentials.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Route>,
     /// Warnings that are independent of the target's state.
     pub warnings: Vec<Warning>,
     /// The definition as in the config file, without secrets.
@@ -132,6 +135,19 @@ pub struct Explanation {
     /// Present only for a push target whose owner responds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<Job>,
+}
+
+/// The decision about one open alert at one sink.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct Route {
+    /// The kind of the alert: outage, gap, or that of a warning.
+    pub alert: String,
+    pub sink: String,
+    /// due, sent, waiting or muted.
+    pub decision: String,
+    /// The decision and its reason in words.
+    pub text: String,
 }
 
 /// The runs and messages of the job of a push target.

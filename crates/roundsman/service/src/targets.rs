@@ -8,6 +8,7 @@ pub mod filter;
 pub mod inventory;
 pub mod nearest;
 pub mod pauses;
+pub mod routes;
 pub mod routing;
 pub mod search;
 pub mod survey;

@@ -50,6 +50,9 @@ fn details(explanation: &Explanation) -> Vec<String> {
 
     let zones = target.zones.as_deref().unwrap_or_default();
     let mut definition = Vec::new();
+    let routes = explanation.routes.iter();
+    let routes = routes.map(|it| format!("{} at {}: {}", it.alert, it.sink, it.text));
+    section(&mut lines, "alerts", routes.collect());
     section(&mut lines, "zones", zone_table(zones));
     section(
         &mut lines,

@@ -117,7 +117,16 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
     targets.set(2, Mode::Status503);
     node.wait("t2 is notified", || webhook.outages("t2").0 == 1);
     node.wait_state("t1", "down");
-    assert!(cli(&["explain", "t1"]).contains("notifications suppressed: in silence"));
+    let explained = cli(&["explain", "t1"]);
+    assert!(explained.contains("notifications suppressed: in silence"));
+    let muted = "hook: muted by the silence 'a new disk'";
+    assert!(explained.contains(&format!("outage at {muted}")), "{explained}");
+    node.wait_shows("/incidents", "hook: muted by the silence");
+    node.wait("t2 is shown as sent", || {
+        cli(&["explain", "t2"]).contains("outage at hook: sent")
+    });
+    let for_visitor = node.visit("/v1/targets/t1/explain").expect("a response");
+    assert_eq!(for_visitor.json()["routes"], Value::Null);
     assert_eq!(webhook.outages("t1"), (0, 0));
     let listed = node.get("/api/v2/silences");
     let id = listed[0]["id"].as_str().expect("an id");

@@ -271,13 +271,8 @@ fn an_alert_is_sent_even_if_writing_its_delivery_record_never_completes() {
         harness.now += Duration::from_secs(1);
         harness.core.turn(harness.now, harness.wall(), &|| false);
     }
-    assert!(
-        harness
-            .core
-            .outputs
-            .iter()
-            .any(|output| matches!(output, Output::Send(_)))
-    );
+    let mut outputs = std::iter::from_fn(|| harness.core.poll());
+    assert!(outputs.any(|output| matches!(output, Output::Send(_))));
 }
 
 #[test]

@@ -160,12 +160,14 @@ pub(crate) async fn explain(
         }
     }
 
+    let routes = targets::routes::of_target(handle, &name, audience).await;
     let row = &details.row;
     Ok(Json(api::Explanation {
         target: targets::with_reading(handle, row, &details.reading, details.now, audience),
         checks: details.checks(handle),
         quiet: alerts::quiet(handle, row, audience),
         closed_sinks: alerts::closed_for(handle, row),
+        routes,
         warnings: alerts::warnings(handle, row, audience),
         definition: probes::target::target_to_json(
             &Labels::of(handle, audience).apply(&row.definition),

@@ -65,8 +65,11 @@ impl Board {
         // A visitor must not be able to keep the node busy with searches for alerts.
         if viewer.may(Role::Operate) {
             // The cards are useful without their buttons too, so an overloaded node still shows them.
-            let alerts = find_alerts(viewer, &cards).await.unwrap_or_default();
-            cards.extend(alerts.into_iter().map(Card::of_alert));
+            let mut found = find_alerts(viewer, &cards).await.unwrap_or_default();
+            cards.extend(found.items.into_iter().map(|alert| Card {
+                routes: found.routes.remove(&alert.id).unwrap_or_default(),
+                ..Card::of_alert(alert)
+            }));
         }
 
         let mut past = card::join(viewer, cards);
@@ -230,7 +233,7 @@ async fn add_warnings(viewer: &Viewer, cards: &mut Vec<Card>) -> bool {
 }
 
 /// The open alerts of the cards' ongoing incidents and warnings.
-async fn find_alerts(viewer: &Viewer, cards: &[Card]) -> Result<Vec<OpenAlert>, Problem> {
+async fn find_alerts(viewer: &Viewer, cards: &[Card]) -> Result<OpenAlerts, Problem> {
     let view = viewer.app.handle.view_owned();
     let mut independent: BTreeSet<Arc<str>> = BTreeSet::new();
     let mut dependent: BTreeSet<Arc<str>> = BTreeSet::new();
@@ -247,23 +250,24 @@ async fn find_alerts(viewer: &Viewer, cards: &[Card]) -> Result<Vec<OpenAlert>, 
     }
 
     // An alert gets its cause only if it is found through that cause, so dependents are searched last.
-    let mut alerts = alerts_of(viewer, &independent - &dependent).await?;
-    for alert in &alerts {
+    let mut found = alerts_of(viewer, &independent - &dependent).await?;
+    for alert in &found.items {
         dependent.remove(&alert.id.name);
     }
-    let known = BTreeSet::from_iter(alerts.iter().map(|alert| alert.id.clone()));
-    let remaining = alerts_of(viewer, dependent).await?.into_iter();
-    alerts.extend(remaining.filter(|alert| !known.contains(&alert.id)));
-    Ok(alerts)
+    let known = BTreeSet::from_iter(found.items.iter().map(|alert| alert.id.clone()));
+    let mut remaining = alerts_of(viewer, dependent).await?;
+    remaining.items.retain(|alert| !known.contains(&alert.id));
+    found.items.append(&mut remaining.items);
+    found.routes.append(&mut remaining.routes);
+    Ok(found)
 }
 
-async fn alerts_of(viewer: &Viewer, names: BTreeSet<Arc<str>>) -> Result<Vec<OpenAlert>, Problem> {
+async fn alerts_of(viewer: &Viewer, names: BTreeSet<Arc<str>>) -> Result<OpenAlerts, Problem> {
     if names.is_empty() {
-        return Ok(Vec::new());
+        return Ok(OpenAlerts::default());
     }
     let query = AlertQuery::Names(names.into_iter().collect());
-    let found = acknowledgements::find(&viewer.app.handle, query).await?;
-    Ok(found.items)
+    Ok(acknowledgements::find(&viewer.app.handle, query).await?)
 }
 
 /// Whether the outage of a dependency or the loss of a zone may suppress the alert of an incident.

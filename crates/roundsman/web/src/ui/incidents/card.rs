@@ -9,7 +9,7 @@ use std::sync::Arc;
 use api::Incident;
 use base::Wall;
 use health::Row;
-use health::alerting::{AlertId, OpenAlert};
+use health::alerting::{AlertId, OpenAlert, Route};
 use health::journal::IncidentKind;
 use health::notice::Notice;
 use service::edits::acknowledgements::parse_key;
@@ -26,6 +26,8 @@ pub(super) struct Card {
     pub(super) incidents: Vec<Incident>,
     /// The open alerts. They are looked up only for a user who may acknowledge them.
     pub(super) alerts: Vec<OpenAlert>,
+    /// What each sink makes of those alerts.
+    pub(super) routes: Vec<Route>,
     pub(super) warned: Vec<Row>,
     pub(super) notices: Vec<Arc<LinkedNotice>>,
 }
@@ -161,6 +163,7 @@ impl Card {
     fn absorb(&mut self, other: Self) {
         self.incidents.extend(other.incidents);
         self.alerts.extend(other.alerts);
+        self.routes.extend(other.routes);
         self.warned.extend(other.warned);
         for linked in &other.notices {
             self.add_notice(linked);

@@ -1,15 +1,16 @@
 //! Shows one card, on the page of incidents and on a target's page. A card that has had its all-clear is compact.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use api::Incident;
 use base::Wall;
 use config::Role;
 use health::Row;
-use health::alerting::AlertKind;
+use health::alerting::{AlertKind, Decision, Mute, Wait};
 use health::journal::IncidentKind;
 use maud::{Html, html};
 use service::targets::alerts::warnings;
+use service::targets::routes;
 use service::targets::zones::zone_title;
 
 use super::card::{self, Card};
@@ -21,7 +22,7 @@ use crate::ui::status_page::notices::{self, resolve};
 
 /// Further incidents of a card are shown only as links.
 const DETAILED_MAX: usize = 50;
-/// The most names in a heading, and the most warnings below it.
+/// The most names in a heading, and the most warnings and decisions below it.
 const NAMED_MAX: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,6 +102,7 @@ impl<'a> Entry<'a> {
             li class={ "incident " (self.look()) @if is_compact { " brief" } } id=(id) {
                 header { (self.title()) " " (self.status()) }
                 (self.cause())
+                (self.routes())
                 (self.offers())
                 div.buttons { (self.acknowledge()) (self.customers()) (self.corrections()) }
                 (self.remarks())
@@ -216,6 +218,27 @@ impl<'a> Entry<'a> {
             @for row in card.warned.iter().take(NAMED_MAX) { (self.warnings(row)) }
             @if let Some(alert) = card.alerts.first().filter(|_| !is_described) {
                 p.cause { (alert_cause(alert.id.kind)) }
+            }
+        }
+    }
+
+    /// Why sinks that receive the card's alerts have not been notified. The timeline shows the others.
+    fn routes(&self) -> Html {
+        let mut sinks_by_text: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+        for route in &self.card.routes {
+            let needs_no_reason = matches!(
+                route.decision,
+                Decision::Sent | Decision::Wait(Wait::Reminder(_)) | Decision::Muted(Mute::NotRouted)
+            );
+            if !needs_no_reason {
+                let text = routes::text(&self.viewer.app.handle, &route.decision);
+                sinks_by_text.entry(text).or_default().insert(&route.sink);
+            }
+        }
+
+        html! {
+            @for (text, sinks) in sinks_by_text.iter().take(NAMED_MAX) {
+                p.route { (format::list(sinks.iter().copied(), NAMED_MAX)) ": " (parts::with_moments(text)) }
             }
         }
     }
