@@ -306,7 +306,7 @@ impl Pipeline {
         let listing = Listing {
             cx,
             wall: cx.wall,
-            configured: Vec::new(),
+            configured: vec![&self.records],
             served_by_peers: Vec::new(),
         };
         let acknowledgements = Acknowledgements::new(&listing, cx.now);

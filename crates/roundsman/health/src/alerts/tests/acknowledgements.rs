@@ -182,6 +182,26 @@ fn an_acknowledged_dependency_does_not_cancel_the_page_of_another_team() {
 }
 
 #[test]
+fn an_acknowledged_dependency_does_not_stop_the_escalation_at_the_pager_of_another_team() {
+    let mut harness = escalating();
+    harness.plan.sinks[1].of = [Matcher::equal("team", "pay")].into();
+    harness.plan.sinks[1].takes_acknowledgements = true;
+    harness.boot();
+    harness.set_state("gateway", State::Down);
+    harness.set_state_with("shop", State::Down, |it| {
+        it.depends_on = ["gateway".into()].into();
+        it.labels = [("team".into(), "pay".into())].into();
+    });
+    harness.run_minutes(1);
+    harness.acknowledge(&named("gateway"));
+    harness.run_minutes(15);
+    assert_eq!(harness.received(), ["Begins 0 gateway", "Begins 0 shop"]);
+
+    harness.acknowledge(&named("shop"));
+    assert_eq!(harness.received(), ["Acknowledges 1 shop"]);
+}
+
+#[test]
 fn dependents_stay_acknowledged_while_their_dependency_awaits_a_check() {
     let mut harness = escalating();
     harness.plan.sinks[1].subscriptions.unknown = false;
