@@ -215,6 +215,13 @@ impl Verdicts {
             return;
         }
 
+        for concurrent in cx.cluster.held_statuses(&name) {
+            self.restore_outage(cx, slot, &concurrent);
+        }
+        if self.is_writing(slot) {
+            return;
+        }
+
         // A losing status may have begun an outage in the journal, which nothing else would end.
         if !winner.status.is_outage() {
             self.end_concurrent_outages_in_journal(cx, slot, &winner.status);
