@@ -19,7 +19,11 @@ pub(super) fn run() -> Result<()> {
     let layers = diagram(&comment, "alerts").context("in health/src/alerts.rs")?;
     check("alerts", &layers, &files)?;
 
-    let errors = Vec::from_iter(files.iter().flat_map(|(file, text)| struct_errors(file, text)));
+    let errors = Vec::from_iter(
+        files
+            .iter()
+            .flat_map(|(file, text)| struct_errors(file, text)),
+    );
     ensure!(errors.is_empty(), "in alerts:\n  {}", errors.join("\n  "));
     Ok(())
 }
@@ -45,7 +49,10 @@ fn struct_errors(file: &str, text: &str) -> Vec<String> {
             continue;
         };
         let name = rest.split([' ', '<']).next().unwrap_or_default();
-        let body = lines.by_ref().map(str::trim).take_while(|line| *line != "}");
+        let body = lines
+            .by_ref()
+            .map(str::trim)
+            .take_while(|line| *line != "}");
         let fields = Vec::from_iter(body.filter(|it| !it.starts_with("//") && it.contains(": ")));
 
         if fields.len() > FIELDS_MAX {
@@ -69,9 +76,17 @@ mod tests {
 
     #[test]
     fn a_large_struct_and_a_stage_with_a_visible_field_are_errors() {
-        let with_fields = |count| format!("struct Big {{\n{}}}\n", "    /// A: b\n    a: u8,\n".repeat(count));
+        let with_fields = |count| {
+            format!(
+                "struct Big {{\n{}}}\n",
+                "    /// A: b\n    a: u8,\n".repeat(count)
+            )
+        };
         assert!(struct_errors("alert.rs", &with_fields(15)).is_empty());
-        assert!(struct_errors("alert.rs", &with_fields(16))[0].contains("Big in alert.rs has 16 fields"));
+        assert!(
+            struct_errors("alert.rs", &with_fields(16))[0]
+                .contains("Big in alert.rs has 16 fields")
+        );
 
         let queue = "pub(super) struct Queue {\n    pub(super) batches: u8,\n}\n";
         assert!(struct_errors("queue.rs", queue)[0].contains("other stages can reach"));
@@ -81,11 +96,19 @@ mod tests {
     fn a_stage_may_not_import_a_later_one() {
         let mut health = files_of("health").unwrap();
         let import = "\nuse crate::alerts::queue::Queue;\n";
-        health.get_mut("alerts/route/decide.rs").unwrap().push_str(import);
+        health
+            .get_mut("alerts/route/decide.rs")
+            .unwrap()
+            .push_str(import);
 
         let files = as_crate(health);
         let comment = file_comment(&files["lib.rs"]);
         let error = check("alerts", &diagram(&comment, "alerts").unwrap(), &files).unwrap_err();
-        assert!(error.to_string().contains("route/decide.rs imports 'queue'"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .contains("route/decide.rs imports 'queue'"),
+            "{error}"
+        );
     }
 }

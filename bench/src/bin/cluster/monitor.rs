@@ -135,7 +135,10 @@ impl Watched {
         if rescans || !self.threads.iter().any(|thread| is_probe(&thread)) {
             self.threads = Thread::all_of(pid);
         }
-        let event_loop = self.threads.iter().find(|thread| thread.name == LOOP_THREAD);
+        let event_loop = self
+            .threads
+            .iter()
+            .find(|thread| thread.name == LOOP_THREAD);
         let probes = self.threads.iter().filter(is_probe);
         if let Some(loop_ns) = event_loop.and_then(Thread::cpu_ns) {
             let probes_ns = probes.filter_map(Thread::cpu_ns).sum();

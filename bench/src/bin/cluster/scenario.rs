@@ -60,7 +60,11 @@ enum Preset {
 #[derive(Debug, Args)]
 pub(crate) struct Selection {
     /// Predefined runs
-    #[arg(long, value_delimiter = ',', default_value = "idle,busy,zones,sinks,million")]
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "idle,busy,zones,sinks,million"
+    )]
     #[arg(conflicts_with_all = ["targets", "nodes", "interval", "zones", "sinks", "phases", "busy"])]
     preset: Vec<Preset>,
     /// Number of targets; replaces the presets
@@ -245,7 +249,10 @@ alerts:
         );
         for sink in 0..self.sinks {
             let filter = self.filter(sink);
-            let _ = writeln!(text, "- {{ name: hook{sink}, webhook: 'http://{webhook}/'{filter} }}");
+            let _ = writeln!(
+                text,
+                "- {{ name: hook{sink}, webhook: 'http://{webhook}/'{filter} }}"
+            );
         }
         if self.zones > 0 {
             text += "node: { zone: '${ZONE}' }\n";

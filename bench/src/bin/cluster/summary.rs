@@ -165,9 +165,23 @@ fn alerts_and_gap(run: &Run, _: &[Run]) -> Option<String> {
 
 fn loop_with_sinks(run: &Run, runs: &[Run]) -> Option<String> {
     let loop_s = |run: &Run| -> Option<f64> {
-        Some(run.get(Phase::Outage)?.nodes.iter().map(|node| node.loop_s).sum())
+        Some(
+            run.get(Phase::Outage)?
+                .nodes
+                .iter()
+                .map(|node| node.loop_s)
+                .sum(),
+        )
     };
-    let load = |it: &Scenario| (it.targets, it.nodes, it.interval_s, it.is_busy, it.is_baseline);
+    let load = |it: &Scenario| {
+        (
+            it.targets,
+            it.nodes,
+            it.interval_s,
+            it.is_busy,
+            it.is_baseline,
+        )
+    };
     let is_base = |it: &&Run| it.scenario.sinks == 1 && load(&it.scenario) == load(&run.scenario);
     let seconds = loop_s(run)?;
     Some(match runs.iter().find(is_base).and_then(loop_s) {

@@ -120,7 +120,10 @@ fn silences_acknowledgements_and_tests_go_through_the_command_line() {
     let explained = cli(&["explain", "t1"]);
     assert!(explained.contains("notifications suppressed: in silence"));
     let muted = "hook: muted by the silence 'a new disk'";
-    assert!(explained.contains(&format!("outage at {muted}")), "{explained}");
+    assert!(
+        explained.contains(&format!("outage at {muted}")),
+        "{explained}"
+    );
     node.wait_shows("/incidents", "hook: muted by the silence");
     node.wait("t2 is shown as sent", || {
         cli(&["explain", "t2"]).contains("outage at hook: sent")

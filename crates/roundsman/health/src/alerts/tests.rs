@@ -6,6 +6,7 @@ mod delivery;
 mod flapping;
 mod groups;
 mod hours;
+mod routes;
 mod sharing;
 mod slices;
 mod suppression;

@@ -169,7 +169,7 @@ impl Holds {
 
         // Record when the reason for keeping quiet ended. This node may know that time before the
         // target's owner has written it to the status.
-        subject.resumed = subject.resumed.max(self.latest_applied_end(slot));
+        subject.outlasted_end = subject.outlasted_end.max(self.latest_applied_end(slot));
 
         let Some(hold) = self.holds.get(&slot).filter(|hold| hold.blocks_alert) else {
             return subject;

@@ -42,7 +42,7 @@ pub struct Subject {
     pub awaits_check: bool,
     /// The latest end of a suppression or of a shared ring that the outage has outlasted, or is being checked
     /// for. See [`Status::resumed`].
-    pub resumed: Option<Wall>,
+    pub outlasted_end: Option<Wall>,
     /// When and where the last outage or gap began.
     pub onset: Option<Onset>,
     /// The zones that the target's `from` lists.
@@ -200,7 +200,7 @@ impl Subject {
             is_job: definition.probe.is_push(),
             lacks_token: false,
             awaits_check: false,
-            resumed: status.resumed.outlasted_end(),
+            outlasted_end: status.resumed.outlasted_end(),
             onset: status.onset,
             zones,
             group: definition.group.clone(),
@@ -385,7 +385,7 @@ impl Subject {
             is_job: false,
             lacks_token: false,
             awaits_check: false,
-            resumed: None,
+            outlasted_end: None,
             onset: None,
             zones: None,
             group: None,

@@ -180,9 +180,9 @@ impl DeliveryRecord {
     /// Whether the target still fails after its recheck was due. This is already true while that
     /// check runs, but the outage is undecided then, so nothing is sent.
     pub(crate) fn has_outlasted_sharing(&self, subject: &Subject) -> bool {
-        // `resumed` is set to the time of the recheck once that is due.
+        // `outlasted_end` is set to the time of the recheck once that is due.
         let failed_at = subject
-            .resumed
+            .outlasted_end
             .map_or(subject.since, |at| at.max(subject.since));
         self.recheck_at().is_some_and(|at| at <= failed_at)
     }

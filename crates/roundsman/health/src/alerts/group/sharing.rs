@@ -157,7 +157,7 @@ impl Sharing {
     /// message: a silence, a dependency's outage, or another shared ring. A target that still fails
     /// after that must ring, instead of joining this group.
     pub(super) fn has_suppression_ended_since_ring(&self, subject: &Subject) -> bool {
-        subject.resumed > self.rang_at
+        subject.outlasted_end > self.rang_at
     }
 }
 

@@ -35,13 +35,13 @@ impl Harness {
         for _ in 0..seconds {
             self.seconds(1);
             for (id, subject) in self.subjects.clone() {
-                let next = self.core.next_recheck(&id, subject.resumed);
+                let next = self.core.next_recheck(&id, subject.outlasted_end);
                 let Some(at) = next.filter(|at| *at <= self.wall()) else {
                     continue;
                 };
 
                 let mut subject = Subject::clone(&subject);
-                subject.resumed = Some(at);
+                subject.outlasted_end = Some(at);
                 let subject = Arc::new(subject);
                 self.subjects.insert(Arc::clone(&id), Arc::clone(&subject));
                 let wall = self.wall();
@@ -375,7 +375,7 @@ fn a_new_key_that_may_be_lost_is_sent_again_by_a_process_that_has_not_seen_the_r
     assert_eq!(harness.rings(), ["machine"]);
 
     for subject in harness.subjects.values_mut() {
-        Arc::make_mut(subject).resumed = None;
+        Arc::make_mut(subject).outlasted_end = None;
     }
     harness.answer = Answer::Delivered;
     harness.boot();

@@ -228,7 +228,9 @@ impl<'a> Entry<'a> {
         for route in &self.card.routes {
             let needs_no_reason = matches!(
                 route.decision,
-                Decision::Sent | Decision::Wait(Wait::Reminder(_)) | Decision::Muted(Mute::NotRouted)
+                Decision::Sent
+                    | Decision::Wait(Wait::Reminder(_))
+                    | Decision::Muted(Mute::NotRouted)
             );
             if !needs_no_reason {
                 let text = routes::text(&self.viewer.app.handle, &route.decision);
