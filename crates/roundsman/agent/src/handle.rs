@@ -3,8 +3,7 @@
 //! Reads use shared snapshots and never wait for the driver. Requests go through the driver's queue
 //! and return their result on a one-shot channel.
 //!
-//! This file has the parts that are fixed at construction, and the requests. The modules add the
-//! methods for their own state; start with `snapshots.rs` and `readiness.rs`.
+//! Start reading at `snapshots.rs` and `readiness.rs`.
 
 pub mod access;
 pub(crate) mod applied;

@@ -2,9 +2,6 @@
 //!
 //! Each delivery has its own thread and timeout, so a slow sink, template or file delays no check
 //! and no other sink. Every message gets exactly one result.
-//!
-//! A *dead man's switch* is a sink that expects regular calls, and raises its own alarm when they
-//! stop.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -48,8 +48,6 @@ impl Driver {
             return;
         }
 
-        // Each start of a node adds an *origin* (an author of changes) to the store, which has room
-        // for only a limited number.
         let origin_shortage = origins::fault(self.node.origin_usage());
         self.report_fault(Fault::Origins, origin_shortage.as_slice());
 

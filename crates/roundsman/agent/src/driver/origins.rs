@@ -1,6 +1,6 @@
 //! Describes how close the store is to its limit on origins, and logs the messages that the limit drops.
 //!
-//! An *origin* identifies the process that made a write, so each start of a node adds one.
+//! Each start of a node adds an origin.
 
 use base::{Duration, Time};
 use health::OriginUsage;

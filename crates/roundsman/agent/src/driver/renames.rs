@@ -10,9 +10,6 @@ use health::{Definition, Row, Source, View};
 /// Checks the `targets` of a reloaded file against those in effect. Returns an error message if one
 /// would take the name or title of a target from the API, or would detach a renamed target from its
 /// history.
-///
-/// A target's *name* is its permanent key, and its *title* is what it is shown as. Users may refer
-/// to it by either.
 pub(super) fn find_name_conflict(view: &View, targets: &[Arc<Definition>]) -> Option<String> {
     let names_in_file =
         LazyCell::new(|| HashSet::<&str>::from_iter(targets.iter().map(|target| &*target.name)));

@@ -3,10 +3,6 @@
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
 //! separate thread, because they may refer to files. An item of a file takes precedence over an
 //! item of the same name from the API, unless the file's item lacks its secrets.
-//!
-//! An *item* is one entry of a section, such as a sink. *Resolving* it fills in its secrets and
-//! parses it. An item is *foreign* if it comes from another node's file, and this node's file does
-//! not have it.
 
 mod pages;
 
@@ -119,7 +115,7 @@ pub(super) struct Sections {
     pub(super) sinks_elsewhere: Vec<Arc<str>>,
 }
 
-/// An item of another node's file, which this node must resolve with its own secrets.
+/// An item of another node's file that this node's file lacks. This node must resolve it with its own secrets.
 struct ForeignItem {
     section: Arc<str>,
     item: Item,
