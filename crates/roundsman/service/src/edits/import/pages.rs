@@ -246,7 +246,6 @@ fn shown_as<'a>(page: &'a StatusPage, target: &'a Definition) -> Option<&'a str>
         })
 }
 
-/// The node's page with the name of `item`.
 fn current_page(handle: &NodeHandle, item: &Item) -> Option<Arc<StatusPage>> {
     let listed = item.section.get(handle, &item.name).ok()?;
     if listed.source == "api"
