@@ -138,8 +138,7 @@ impl Definition {
         self.rule.verdict_time(self.interval)
     }
 
-    /// The least time between two checks of a streak, which is a run of results that contradict the
-    /// target's state.
+    /// The least time between two checks of a streak.
     #[must_use]
     pub fn streak_interval(&self) -> Duration {
         self.retry_interval.unwrap_or(self.interval)

@@ -72,7 +72,6 @@ impl fmt::Debug for ProbeSpec {
     }
 }
 
-/// Whether `tag` is reserved for probes.
 pub(super) const fn is_probe_tag(tag: u64) -> bool {
     matches!(tag, 2 | 3 | 11..=17 | 30..=32 | 400..25_600)
 }
