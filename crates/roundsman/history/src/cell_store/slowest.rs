@@ -12,12 +12,10 @@ use crate::{Cell, Resolution, Slice};
 const PAIRS_KEPT: usize = (Resolution::Hours.count() as usize + SPARE) / 2;
 
 impl Slowest {
-    /// Reads the check of `hour` from the entry of its pair.
     fn read(entry: &[u8; 2 * BYTES], hour: u32) -> Self {
         Self(entry.as_chunks().0[hour as usize % 2])
     }
 
-    /// Writes the check of `hour` to the entry of its pair.
     pub(crate) fn write(self, entry: &mut [u8; 2 * BYTES], hour: u32) {
         entry.as_chunks_mut().0[hour as usize % 2] = self.0;
     }

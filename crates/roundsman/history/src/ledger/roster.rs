@@ -265,7 +265,6 @@ impl Roster {
         now.max(Wall(latest.0 + 1))
     }
 
-    /// The record of the page's deletion.
     pub(super) fn deletion(&self, page: &str, now: Wall) -> Record {
         Record::Page(self.next_time(now), page.into(), PageEvent::Deleted)
     }
