@@ -3,9 +3,6 @@
 //!
 //! A node must not tell a peer that it has a write which a crash could still lose. Acks, pushes and
 //! the reports of changed keys therefore wait in the batch.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. A *flush* is a numbered disk transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,8 +24,7 @@ pub(crate) struct Batch {
     pub(crate) origins_to_save: BTreeSet<Slot>,
     /// The new entries to push to peers.
     pub(crate) new_entries: Vec<NewEntry>,
-    /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all
-    /// their dots.
+    /// The origins that this transaction [closes](Store::is_closed), with all their dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// The acks to send once the transaction is durable, as (peer, origin index).
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
@@ -107,8 +103,7 @@ impl Batch {
 }
 
 impl OriginState {
-    /// Saves the *prefix* in `batch`, if it has grown since it was last saved. That is the sequence
-    /// number up to which all writes of the origin have been seen.
+    /// Saves the prefix in `batch`, if it has grown since it was last saved.
     fn save_prefix(&mut self, batch: &mut Batch) {
         let prefix = self.seen.prefix();
         if prefix <= self.saved_prefix {
@@ -120,8 +115,7 @@ impl OriginState {
         self.forget_entryless_dots_up_to(prefix);
     }
 
-    /// Removes the dots up to `prefix` from the next record of *entryless* dots. That record lists
-    /// the seen dots that neither the prefix nor an entry on disk accounts for.
+    /// Removes the dots up to `prefix` from the next record of [`Self::entryless`].
     fn forget_entryless_dots_up_to(&mut self, prefix: u64) {
         if self.entryless.is_empty() {
             return;

@@ -3,9 +3,6 @@
 //! A node keeps one claim per peer and origin, which makes a million in a cluster of a thousand nodes. Most
 //! peers have reached similar sequence numbers, so a claim is stored in one byte, as its distance below a
 //! shared [`Baseline`]. Peers with identical claims share one array, and store only later updates separately.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

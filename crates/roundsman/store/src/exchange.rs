@@ -1,16 +1,12 @@
 //! Anti-entropy: compares state with a peer and sends everything that it lacks.
 //!
 //! A node sends a *pull*: a hash of the dots on its disk. If the peer's hash differs, the two swap version
-//! vectors. An *exchange* then sends every entry that the receiver lacks, in numbered *parts*, including
-//! entries that arrive meanwhile. The last part has a *marker* with the sender's version vector. The receiver
-//! adopts that vector only if every part has arrived. Advancing the vector with each part, as Scuttlebutt
-//! does (van Renesse 2008), would lose writes here: see docs/internals/store.md.
+//! vectors. An *exchange*, or sync, then sends every entry that the receiver lacks, in numbered *parts*,
+//! including entries that arrive meanwhile. The last part has a *marker* with the sender's version vector.
+//! The receiver adopts that vector only if every part has arrived. Advancing the vector with each part, as
+//! Scuttlebutt does (van Renesse 2008), would lose writes here: see docs/internals/store.md.
 //!
 //! `exchange/sender.rs` and `exchange/receiver.rs` transfer the parts, as in specs/Transfer.tla.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. A node's *claims* are the dots that it has on disk. A *closed*
-//! origin has no writer and no entries left.
 
 mod pace;
 mod receiver;

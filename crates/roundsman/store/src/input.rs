@@ -2,7 +2,7 @@
 
 use base::{NodeId, Origin, Version, Way};
 
-/// The sequence number of a disk transaction. Acknowledging one also covers all earlier ones.
+/// The sequence number of a *flush*, a disk transaction. Acknowledging one also covers all earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FlushId(pub u64);
 

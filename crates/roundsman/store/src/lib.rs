@@ -5,9 +5,7 @@
 //! values mean, nor how peers are found. Start reading at [`Store::handle`].
 //!
 //! An *origin* is one process's identity as a writer, and a *dot* is an origin with a sequence number. A node
-//! *claims* the dots that it has seen and persisted. The *frontier* is the set of peers that garbage
-//! collection waits for. An origin's *floor* is the sequence number up to which its garbage has been
-//! collected.
+//! *claims* the dots that it has seen and persisted.
 //!
 //! Invariants:
 //!
@@ -133,8 +131,8 @@ struct OriginState {
     /// `is_hash_stale`.
     hash: u64,
     is_hash_stale: bool,
-    /// All dots of the origin at the time it was [closed](Store::is_closed), that is, marked as finished. If
-    /// a write outside this set arrives, the origin counts as open again.
+    /// All dots of the origin at the time it was [closed](Store::is_closed). If a write outside this set
+    /// arrives, the origin counts as open again.
     final_dots: Option<Seen>,
     /// The value of `final_dots` that is on disk.
     durable_final_dots: Option<Seen>,
@@ -218,7 +216,7 @@ pub struct Store {
     /// The peers that garbage collection waits for: the live ones and those that died recently.
     gc_peers: BTreeSet<NodeId>,
     /// The peer at which `has_peer_without_claims` resumes its search of `gc_peers`. All earlier
-    /// peers have already sent claims, that is, reported which dots they have on disk.
+    /// peers have already sent claims.
     maybe_without_claims: Option<NodeId>,
     /// Whether each origin's [`OriginState::stable_prefix`] has been computed in this round of
     /// garbage collection.
@@ -289,7 +287,7 @@ impl Store {
     /// Processes an input, runs the timers that are due, and submits the resulting changes to the
     /// disk. Never fails or blocks.
     ///
-    /// A large *reset* (full resync) is applied in slices, one per tick. Timers and the disk wait
+    /// A large reset (full resync) is applied in slices, one per tick. Timers and the disk wait
     /// until its last slice.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);

@@ -1,15 +1,11 @@
 //! Merges writes into the table, by the rule for which entry supersedes which.
 //!
 //! A write whose dot has been seen is never merged again. An entry supersedes two kinds of writes
-//! to its key: older writes of its own origin, and the writes in its causal context. A *copy* is an
-//! entry that was moved to another origin. Any write that supersedes the original also supersedes
-//! the copy.
+//! to its key: older writes of its own origin, and the writes in its causal context. Any write that
+//! supersedes an original also supersedes its [copy](crate::message::CopyOf).
 //!
 //! A delete is a write without a value, called a *tombstone*. `stability.rs` explains when
 //! tombstones and causal contexts are removed.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index.
 
 use base::{NodeId, Origin};
 
@@ -228,8 +224,7 @@ impl Store {
 
     /// Ensures that a restart remembers the seen dots in `range`, even if they have no entries.
     ///
-    /// The disk has a record of each origin's *prefix*, the sequence number up to which all writes
-    /// have been seen. Only the dots beyond it need to be saved separately.
+    /// The disk has a record of each origin's prefix, so only the dots beyond it need to be saved separately.
     pub(crate) fn add_entryless_dots(&mut self, range: DotRange) {
         let state = &mut self.origins[usize::from(range.slot)];
         let first_beyond_prefix = range.first.max(state.seen.prefix() + 1);

@@ -4,8 +4,6 @@
 //! rejected, and every count is checked against the remaining bytes before anything is allocated.
 //! Entries are grouped by origin and sorted by sequence number, so each origin is encoded once per
 //! group.
-//!
-//! This file defines the messages. `message/encode.rs` writes them, and `message/decode.rs` reads them.
 
 mod decode;
 mod encode;

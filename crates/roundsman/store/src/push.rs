@@ -4,11 +4,6 @@
 //! deltas cost as much as whole states (Enes and others 2019). Each entry is sent a bounded number of times.
 //! While a small cluster has a backlog, only an entry's writer sends the entry, once to each peer. If the
 //! backlog grows too large or too old, it is dropped, and anti-entropy delivers the entries over streams.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. An origin's *floor* is the sequence number up to which its garbage
-//! has been collected. *Anti-entropy* is the periodic comparison of replicas (`exchange.rs`), which
-//! a *pull* starts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,4 @@
 //! Reads a replica: its entries, and which writes it has seen.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. A *closed* origin has no writer and no entries left.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -4,9 +4,6 @@
 //! to which all its writes were seen (`PREFIX`), the seen dots above that number that have no entry
 //! (`ENTRYLESS`), how far it was garbage-collected (`FLOOR`), its final dots (`CLOSED`), and
 //! whether this node wrote under it (`OWN`). This module does not know about transactions.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A
-//! *closed* origin has no writer and no entries left.
 
 use base::Origin;
 use base::wire::{Reader, Writer};

@@ -8,10 +8,6 @@
 //!
 //! A reset can affect millions of entries, so it is applied in slices. Peers and the disk still see a single
 //! step, because the store ignores messages and holds its writes until the last slice.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. A *marker* is the sender's version vector and state of garbage
-//! collection, which end a sync.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -306,8 +302,8 @@ impl Store {
             self.adopt_closed_origin(origin, final_dots);
         }
 
-        // Record that the sender has these dots on disk, since it sends a marker only then. Such
-        // *claims* are stored compressed, relative to a shared baseline that this call may update.
+        // Record that the sender has these dots on disk, since it sends a marker only then. Claims
+        // are stored compressed, relative to a shared baseline that this call may update.
         let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
         self.set_peer_claims(from, claims);
         self.mark_synced(from);

@@ -1,13 +1,9 @@
 //! Retires the origins that have no writer any more.
 //!
-//! An *origin* is one process's identity as a writer, so each restart leaves an old one behind. If
-//! its node is gone for good, its entries are *moved*: written again under a live origin, as
-//! copies. An origin without a writer and without entries is *closed*: its set of dots is recorded
-//! as final. A write outside that set, which an unreachable node may still hold, reopens the
-//! origin.
-//!
-//! A *dot* identifies a write by its origin and a sequence number. A *slot* is an origin's local
-//! index.
+//! Each restart leaves an old origin behind. If its node is gone for good, its entries are *moved*:
+//! written again under a live origin, as copies. An origin without a writer and without entries is
+//! *closed*: its set of dots is recorded as final. A write outside that set, which an unreachable node
+//! may still hold, reopens the origin.
 
 use base::{NodeId, Origin};
 

@@ -23,10 +23,6 @@
 //! The deleted value cannot return afterwards. A node that has seen its dot never merges it again
 //! (`Store::merge`). A node that missed the delete is below the floor, so its next sync is a full
 //! resync (`Store::needs_reset`), in which it drops the value (`reset.rs`).
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. An entry's *causal context* lists the writes that it replaces. A
-//! *closed* origin has no writer and no entries left (`retire.rs`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

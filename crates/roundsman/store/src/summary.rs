@@ -1,8 +1,4 @@
 //! Cached summaries of a replica, by which two nodes can compare their states cheaply.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. A node's *claims* are the dots that it has on disk. A *closed*
-//! origin has no writer and no entries left.
 
 use std::sync::Arc;
 

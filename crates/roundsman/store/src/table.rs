@@ -4,9 +4,6 @@
 //! The entries of each key form a linked list. The entries of each origin form another, ordered by
 //! sequence number, so finding what a peer lacks needs no full scan. This module does not know when an entry
 //! is superseded.
-//!
-//! An entry is identified by its *dot*: its origin, given as a local index (`Slot`), and its
-//! sequence number within that origin.
 
 mod content;
 mod index;

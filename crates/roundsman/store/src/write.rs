@@ -1,10 +1,6 @@
 //! Local writes: gives each a dot and a causal context, and applies it once it is on disk.
 //!
 //! Until then, the write is *staged*: it can be neither read nor sent to a peer.
-//!
-//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
-//! is an origin's local index. A write's *causal context* lists the writes that it replaces. A
-//! *copy* is an unchanged entry that is moved from a retired origin to this process's.
 
 use base::{Origin, Version, hash64};
 

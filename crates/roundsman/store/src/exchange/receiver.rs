@@ -3,10 +3,6 @@
 //! A peer that has nothing to send does not respond, so a request may stay unanswered. A new request makes
 //! the sender start over, so the receiver first waits for a timeout, which adapts to the peer's latency. This
 //! module does not know how parts are filled.
-//!
-//! An *exchange*, or sync, transfers all entries that this node lacks, in numbered *parts*. The
-//! last part has a *marker* with the sender's version vector. A *reset*, or full resync, is an
-//! exchange after which the receiver also drops the entries that the sender no longer holds.
 
 use std::collections::VecDeque;
 
@@ -25,7 +21,7 @@ const REQUESTS_MAX: usize = 8;
 const STALL: Duration = Duration::from_secs(1);
 /// After this long without progress, the receiver may request a new exchange.
 const GIVE_UP: Duration = Duration::from_secs(10);
-/// A reset (full resync) with more parts than this is received from only one peer at a time.
+/// A reset with more parts than this is received from only one peer at a time.
 const LARGE_RESET: u32 = 64;
 /// A sync with more parts than this is large: it exceeds what the sender sends before the first
 /// confirmation.

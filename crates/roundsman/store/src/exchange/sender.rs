@@ -4,10 +4,6 @@
 //! A repeated confirmation can mean a lost part or just a slow link. To find out, the sender sends a *probe*,
 //! an empty part that the receiver echoes. Streams keep their order, so an earlier part that is still
 //! unconfirmed after the echo is lost. This module does not know when a peer requests an exchange.
-//!
-//! An *exchange* transfers all entries that the receiver lacks, in numbered *parts*. The final part
-//! has a *marker* with this node's version vector. A *dot* identifies a write by its *origin* (the
-//! writing process) and a sequence number. A *slot* is an origin's local index.
 
 use std::collections::VecDeque;
 
@@ -545,7 +541,6 @@ impl Store {
         }
     }
 
-    /// Drops the deferred final parts for `peer`, except the oldest.
     fn drop_deferred_markers_except_oldest(&mut self, peer: NodeId) {
         let mut count_for_peer = 0;
         self.deferred_markers.retain(|marker| {

@@ -1,5 +1,4 @@
-//! Regression tests for bugs that the simulator found. Most concern *closed* origins: those whose writer is
-//! gone and whose entries have been overwritten or moved to another origin.
+//! Regression tests for bugs that the simulator found. Most concern [closed](crate::Store::is_closed) origins.
 
 use base::Version;
 
