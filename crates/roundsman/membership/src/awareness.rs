@@ -8,7 +8,7 @@ use crate::Defect;
 /// The worst score, at which probe intervals and timeouts are nine times as long.
 const WORST: u8 = 8;
 
-/// How likely it is that this node itself is slow or cut off, from 0 (healthy) to 8.
+/// The *local health score*: how likely it is that this node itself is slow or cut off, from 0 (healthy) to 8.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Awareness {
     score: u8,

@@ -1,6 +1,4 @@
 //! Sends gossip: at once when an update is new, then in rounds, and piggybacked on every packet.
-//!
-//! An update, or *claim*, describes the state of one member.
 
 use std::net::SocketAddr;
 

@@ -1,8 +1,7 @@
 //! Joining and anti-entropy: a full table sync at first, later only the buckets that differ.
 //!
 //! A *seed* is an address through which to join. The member table is split into 64 hash *buckets*,
-//! and the *mask* of a sync has one bit for each bucket that it covers. A *claim* is an update
-//! about one member, and of two claims the one with the higher *rank* wins.
+//! and the *mask* of a sync has one bit for each bucket that it covers.
 
 use std::net::SocketAddr;
 

@@ -5,9 +5,6 @@
 //! Start reading at [`Membership::handle`]. Then `probe.rs` shows how a member becomes a suspect,
 //! `merge.rs` how it is declared dead, and `refute.rs` how it refutes either. Does not know about
 //! checks or the store.
-//!
-//! A *claim* is an update about one member, such as "suspect at incarnation 4". An *incarnation* is
-//! a counter that only the member itself raises.
 
 mod awareness;
 #[cfg(test)]

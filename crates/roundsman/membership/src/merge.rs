@@ -3,9 +3,6 @@
 //! A higher incarnation wins. At equal incarnations, left overrides dead, dead overrides suspect,
 //! and suspect overrides alive. The order of arrival therefore does not matter, and only the member
 //! itself can refute a claim about it (see [`crate::refute`]). Does not know how claims are transmitted.
-//!
-//! An *incarnation* is a counter that only the member itself raises. A *tombstone* marks a member
-//! that was removed from the table, so that stale gossip cannot restore it.
 
 use std::cmp::{Ordering, Reverse};
 use std::sync::Arc;

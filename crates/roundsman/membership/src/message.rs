@@ -106,7 +106,7 @@ pub enum Message {
     },
 }
 
-/// A membership update: one node's view of one member.
+/// A membership update: one node's view of one member, such as "suspect at incarnation 4".
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
     /// The member's state and metadata.

@@ -1,12 +1,8 @@
 //! Failure detection: direct pings, indirect probes, and a fallback ping over a stream.
 //!
 //! SWIM's probe with Lifeguard's nacks. Every ping that this node initiates is a [`Probe`], whose
-//! [`Purpose`] decides what happens on a timeout. Does not know how claims are merged.
-//!
-//! A *pull* is a ping whose purpose is to compare member tables. A *helper* is a member that is
-//! asked to ping a target for this node (`probe/indirect.rs`). The *local health score*
-//! (`awareness.rs`) rises when this node seems to be slow or cut off itself, and lengthens its
-//! timeouts.
+//! [`Purpose`] decides what happens on a timeout. `probe/indirect.rs` asks the helpers, and `awareness.rs`
+//! keeps the local health score. Does not know how claims are merged.
 
 mod indirect;
 

@@ -13,9 +13,6 @@
 //!    nothing ([`Membership::suspicion_timed_out`]).
 //!
 //! An ack alone does not end a suspicion. At the same incarnation, "suspect" and "dead" outrank "alive".
-//!
-//! A *claim* is an update about one member, such as "suspect at incarnation 4". An *incarnation* is
-//! a counter that only the member itself raises.
 
 use crate::message::{Claim, MAX_INCARNATION, MAX_ZONE};
 use crate::table::Record;
