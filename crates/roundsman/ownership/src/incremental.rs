@@ -1,10 +1,6 @@
 //! Maintains the top three owners of many targets incrementally as members join and leave.
 //!
 //! Start reading at [`Ownership::handle`]; `incremental/ranking.rs` updates the owners.
-//!
-//! A target is identified by its *slot*, and a member by its index in `Ownership::members`. A
-//! *move* is a change of owners that a join or leave causes. Moves are found by a *pass* over all
-//! targets.
 
 mod members;
 mod ranking;
@@ -149,7 +145,7 @@ pub struct Ownership {
     restricted: BTreeMap<Slot, Zones>,
     /// The changes of owners that have not been polled yet, except those caused by a join or leave.
     unpolled_changes: VecDeque<PendingChange>,
-    /// The targets whose owners changed because of a join or leave, and whose change has not been polled yet.
+    /// The *moves* that have not been polled yet: the changes of owners that a join or leave has caused.
     /// The value is the assignment that was last reported.
     unpolled_moves: BTreeMap<Slot, Assignment>,
     pass: Pass,
@@ -320,7 +316,7 @@ impl Ownership {
             .filter(|target| target.is_defined)
     }
 
-    /// The name of the member with the index `member_index`, even if it has left.
+    /// The name of a member, even if it has left.
     fn name(&self, member_index: u16) -> Option<&Arc<str>> {
         let entry = self.members.get(usize::from(member_index))?;
         Some(&entry.member.name)

@@ -1,7 +1,6 @@
 //! Adds, updates and removes members.
 //!
-//! Each member has an index, by which targets refer to it. A change of members starts a *pass* over
-//! all targets, which `ranking.rs` runs a slice at a time.
+//! A change of members starts a pass over all targets, which `ranking.rs` runs a slice at a time.
 
 use std::sync::Arc;
 

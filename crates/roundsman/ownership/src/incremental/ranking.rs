@@ -4,11 +4,6 @@
 //! or changes, its score for each target is compared with the third owner's. If it scores better, it is
 //! merged into the top three. With several zones, or with members that cannot probe some target, merging is
 //! not valid, so the target is re-scored from scratch instead.
-//!
-//! A member's *cost* for a target comes from a hash of both names, and the lowest cost is best. Its
-//! *standing* counts before its cost: a usable member always beats a draining one. A *newcomer* is
-//! a member that has joined or changed. A target is a *fallback* if none of its owners can probe
-//! it.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -80,7 +75,7 @@ impl Pass {
     }
 }
 
-/// A member's cost for one target.
+/// A member's cost for one target. It comes from a hash of both names, and the lowest is best.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Score {
     standing: Standing,
