@@ -43,7 +43,6 @@ impl Authorized {
         self.caller.role()
     }
 
-    /// The author of an edit.
     pub(crate) fn as_author(&self, handle: &NodeHandle) -> Author {
         self.caller.as_author(self.author(handle, ""))
     }
@@ -128,7 +127,7 @@ pub(crate) async fn read_body(body: Body) -> Result<String, Problem> {
     read_limited(body, BODY_MAX).await
 }
 
-/// Reads a JSON body. `what` names it in the error.
+/// `what` names the body in the error.
 pub(crate) async fn read_json<T: DeserializeOwned>(body: Body, what: &str) -> Result<T, Problem> {
     serde_json::from_str(&read_body(body).await?)
         .map_err(|why| Problem::bad_request(format!("invalid {what}: {why}")))

@@ -54,7 +54,7 @@ impl Failure {
         }
     }
 
-    /// The failure of a `step`. The errors of `openidconnect` have their details in their sources.
+    /// The errors of `openidconnect` have their details in their sources.
     fn of(step: &str, error: &dyn std::error::Error) -> Self {
         let mut cause = format!("{step}: {error}");
         for source in std::iter::successors(error.source(), |it| it.source()) {

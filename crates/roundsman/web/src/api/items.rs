@@ -54,7 +54,6 @@ pub(super) async fn one(
     )))
 }
 
-/// `PUT` of one item.
 pub(super) async fn put(
     State(app): App,
     Extension(section): Extension<Section>,
@@ -66,7 +65,6 @@ pub(super) async fn put(
     write(&app, section, &name, &caller, body).await
 }
 
-/// `DELETE` of one item.
 pub(super) async fn delete(
     State(app): App,
     Extension(section): Extension<Section>,

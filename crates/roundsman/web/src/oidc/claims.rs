@@ -110,7 +110,7 @@ impl Claims {
     }
 }
 
-/// The claim at `path`. A dot separates nested claims, but may also be part of a name.
+/// A dot in `path` separates nested claims, but may also be part of a name.
 fn lookup<'c>(claims: &'c Value, path: &str) -> Option<&'c Value> {
     let nested = |(at, _): (usize, &str)| lookup(claims.get(&path[..at])?, &path[at + 1..]);
     let whole = claims.get(path);

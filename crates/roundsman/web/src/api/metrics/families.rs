@@ -66,7 +66,6 @@ pub(super) struct Family {
     pub(super) write: fn(&Scrape, Target<'_>, &mut Writer),
 }
 
-/// A row with its name and its flags.
 pub(super) type Target<'a> = (&'a Row, &'a str, Flags);
 
 pub(super) const PER_TARGET: &[Family] = &[

@@ -133,7 +133,7 @@ impl Asset {
     }
 }
 
-/// Whether `path` is an asset. Assets need no authentication.
+/// Assets need no authentication.
 pub(crate) fn is_asset(path: &str) -> bool {
     ALL.iter().any(|asset| asset.path() == path)
 }

@@ -224,7 +224,7 @@ impl Document {
         self.set(form, field, keys, &value);
     }
 
-    /// Sets the value at `keys`. Errors in it are shown at `field`.
+    /// Errors in the value are shown at `field`.
     pub(crate) fn set(&mut self, form: &mut Form, field: Field, keys: &[&str], value: &Value) {
         let value = self.node_at(field, value);
         if insert(&mut self.root, keys, value).is_none() {

@@ -24,7 +24,7 @@ use crate::ui::Viewer;
 pub(super) struct Card {
     /// The incidents of the journal, newest first.
     pub(super) incidents: Vec<Incident>,
-    /// The open alerts. They are looked up only for a user who may acknowledge them.
+    /// Looked up only for a user who may acknowledge them.
     pub(super) alerts: Vec<OpenAlert>,
     /// What each sink makes of those alerts.
     pub(super) routes: Vec<Route>,

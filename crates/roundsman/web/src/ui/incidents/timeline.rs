@@ -276,7 +276,7 @@ fn has_notified_nobody(incidents: &[Incident]) -> bool {
     !incidents.is_empty() && incidents.iter().all(is_unnotified)
 }
 
-/// The votes of the nodes. A single node's vote adds nothing to its result.
+/// A single node's vote adds nothing to its result.
 fn votes(seen: &IncidentObservation) -> Html {
     html! {
         @if seen.votes.len() > 1 {

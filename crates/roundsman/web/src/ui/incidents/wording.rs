@@ -73,7 +73,7 @@ pub(super) fn has_several_nodes(viewer: &Viewer) -> bool {
     viewer.app.handle.view().members().len() > 1
 }
 
-/// The text of a failure. The cards and the overview show every failure through this function.
+/// The cards and the overview show every failure through this function.
 pub(in crate::ui) fn failure(text: &str) -> Html {
     parts::with_moments(&reword(text))
 }

@@ -50,7 +50,6 @@ impl Subject {
         }
     }
 
-    /// The section and the name of its item.
     fn item(&self) -> (Section, &str) {
         match self {
             Self::Default => (PAGES, PAGE),
