@@ -112,7 +112,7 @@ type Job = (ProbeRequest, oneshot::Sender<Found>);
 pub struct Exporter(OnceLock<Option<mpsc::Sender<Job>>>);
 
 impl Exporter {
-    /// Runs a probe. Returns `None` if the queue is full.
+    /// Returns `None` if the queue is full.
     pub async fn probe(&self, request: ProbeRequest) -> Option<Found> {
         let jobs = self.0.get_or_init(start).as_ref()?;
         let (reply, found) = oneshot::channel();

@@ -69,7 +69,7 @@ pub(crate) trait ProbeKind: Sized {
         ))
     }
 
-    /// The tag of this probe. It is part of the checksum that nodes compare, so equal settings must keep their tag.
+    /// Part of the checksum that nodes compare, so equal settings must keep their tag.
     fn tag(&self) -> u64 {
         Self::TAGS[0]
     }

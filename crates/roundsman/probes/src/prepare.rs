@@ -122,7 +122,6 @@ pub fn reads_outside(definition: &Definition) -> bool {
     has_variable || Probe::of(definition).reads_files()
 }
 
-/// The options of a probe that opens no connection.
 pub(crate) const NO_CONNECTION: ConnectOptions = ConnectOptions::new(Endpoint {
     host: Host::Ip(IpAddr::V4(Ipv4Addr::LOCALHOST)),
     port: 0,

@@ -255,7 +255,7 @@ pub(crate) struct QueryResponse {
     pub(crate) starts_tls: bool,
 }
 
-/// Reads the file at `path`. Returns all errors if it is invalid.
+/// Returns all errors if the file is invalid.
 pub fn read(path: &str) -> Result<Modules, Vec<ConfigError>> {
     let (_, text) = config_reader::source::read_named(Path::new(path))?;
     parse(path, text)

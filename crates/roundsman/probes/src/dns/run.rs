@@ -194,7 +194,7 @@ impl PreparedDns {
         Ok(())
     }
 
-    /// Compares the records. The caller appends `found` to the error.
+    /// The caller appends `found` to the error.
     fn compare(&self, found: &[Vec<String>]) -> Result<(), String> {
         let missing = self
             .records

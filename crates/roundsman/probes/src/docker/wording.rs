@@ -10,7 +10,6 @@ use super::api::{Container, Status};
 /// The most bytes of the daemon's error that a detail quotes.
 const ERROR_BYTES_MAX: usize = 500;
 
-/// The result of a check that has found `finding` in `container`.
 pub(super) fn result(finding: Finding, container: Option<&Container>) -> Result<(), ProbeError> {
     let error = container.and_then(daemon_error);
     let (reason, detail) = match finding {

@@ -257,7 +257,7 @@ impl Coding {
     }
 }
 
-/// Decompresses `body` with `coding`. Returns `None` if that fails.
+/// Returns `None` if decompression fails.
 pub(crate) fn decompress_as(coding: &str, body: &[u8], most: u32) -> Option<Vec<u8>> {
     Coding::named(coding.as_bytes())?
         .decompress(body, most)

@@ -281,7 +281,7 @@ fn order(a: &Value, b: &Value) -> Option<Ordering> {
     }
 }
 
-/// A number. Integers are kept exact.
+/// Integers are kept exact.
 #[derive(Clone, Copy)]
 enum Number {
     Whole(i128),

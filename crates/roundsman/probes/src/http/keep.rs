@@ -98,7 +98,6 @@ fn is_stale(response: &Response, error: &ProbeError) -> bool {
     }
 }
 
-/// Whether the certificate of an idle connection is still valid.
 fn is_certificate_valid(run: &Run<'_>, kept: &Connection) -> bool {
     match run.options.secure.as_deref() {
         Some(secure) if run.options.starts_secure => {

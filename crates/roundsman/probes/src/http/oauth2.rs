@@ -27,7 +27,7 @@ const ITEMS_MAX: usize = 100;
 pub struct OAuth2 {
     pub token_url: Box<str>,
     pub client_id: Box<str>,
-    /// The client secret. A client with a TLS certificate may have none.
+    /// A client with a TLS certificate may have none.
     pub client_secret: Option<SecretSource>,
     pub scopes: Box<[Box<str>]>,
     /// Further form parameters of the token request, sorted by name.

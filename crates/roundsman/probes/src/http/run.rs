@@ -19,8 +19,6 @@ use crate::Run;
 /// A larger request needs several packets, so Nagle's algorithm is disabled for it.
 const PACKET_SIZE: usize = 1_400;
 
-/// Runs an HTTP check.
-///
 /// A server may drop a client that stops reading, as this one does while it waits for memory. Such
 /// a check is inconclusive. The next one waits before it connects, so a real outage still counts.
 pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {

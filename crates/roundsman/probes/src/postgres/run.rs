@@ -84,7 +84,7 @@ async fn session(
     response
 }
 
-/// Runs the query. Returns `None` after a timeout.
+/// Returns `None` after a timeout.
 async fn query(
     run: &Run<'_>,
     probe: &PreparedPostgres,

@@ -53,7 +53,7 @@ pub(crate) fn read(
     (alerting != Alerting::default()).then(|| Box::new(alerting))
 }
 
-/// Reads `notify`. An empty list is allowed, because it overrides a default.
+/// An empty list is allowed, because it overrides a default.
 pub(super) fn notify(
     decoder: &mut Decoder<'_>,
     fields: &mut Fields<'_>,

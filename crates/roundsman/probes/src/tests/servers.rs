@@ -72,7 +72,6 @@ pub(crate) fn trusting(authority: &Authority) -> Tls {
     }
 }
 
-/// The settings of an OpenSSL server that presents `identity`.
 pub(crate) fn openssl_server(identity: &Identity) -> SslContextBuilder {
     let certificate = X509::from_der(&identity.chain[0]).unwrap();
     let key = PKey::private_key_from_der(&identity.key.serialize_der()).unwrap();

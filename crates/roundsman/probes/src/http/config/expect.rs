@@ -25,7 +25,7 @@ pub(crate) const COMPARES: [(&str, Compare); 9] = [
     ("matches", Compare::Matches),
 ];
 
-/// Reads `expect`. Also returns the position of `cert_valid_for`.
+/// Also returns the position of `cert_valid_for`.
 pub(crate) fn expect(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,

@@ -57,7 +57,7 @@ struct Open {
 }
 
 impl Path {
-    /// Compiles `text`. Errors do not quote it, because it may come from a variable.
+    /// Errors do not quote `text`, because it may come from a variable.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         if text.len() > LENGTH_MAX {
             return Err(format!(

@@ -67,7 +67,7 @@ struct Failure {
 }
 
 impl Preparer<'_> {
-    /// The client for `oauth2`. It uses the proxy and the resolver of `http`.
+    /// The client uses the proxy and the resolver of `http`.
     pub(in crate::http) fn oauth2(&mut self, oauth2: &OAuth2, http: &Http) -> Option<Arc<Client>> {
         let scopes = oauth2.scopes.iter().map(|scope| self.expanded(scope));
         let scopes = scopes.collect::<Option<_>>()?;

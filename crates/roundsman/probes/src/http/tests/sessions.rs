@@ -25,7 +25,6 @@ fn target(address: SocketAddr, authority: &Authority) -> Target {
     Target::of(Probe::Http(Box::new(http)), Shared::new())
 }
 
-/// A server that records its handshakes.
 fn recording(config: ServerConfig) -> (SocketAddr, Handshakes) {
     let handshakes = Handshakes::default();
     let recorded = Arc::clone(&handshakes);
