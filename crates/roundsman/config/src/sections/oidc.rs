@@ -46,7 +46,7 @@ impl Oidc {
         url.scheme() == "https" || (url.scheme() == "http" && is_loopback(url))
     }
 
-    /// Whether `issuer` is this provider. Providers disagree about the trailing slash.
+    /// Providers disagree about the trailing slash.
     #[must_use]
     pub fn is_issuer(&self, issuer: &str) -> bool {
         issuer.trim_end_matches('/') == self.issuer.trim_end_matches('/')

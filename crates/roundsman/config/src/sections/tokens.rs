@@ -79,7 +79,7 @@ pub(crate) fn secret(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Opti
     decoder.value(at, printable.then_some(secret).ok_or(message.to_owned()))
 }
 
-/// Reads `api.tokens`. `api.token` and `api.read` must be read first.
+/// `api.token` and `api.read` must be read first.
 pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, api: &mut Api) -> Option<()> {
     let at = node.at;
     let items = decoder.list("tokens", node)?;

@@ -147,7 +147,7 @@ impl Strings {
         substitute(self.get(text), values)
     }
 
-    /// Replaces the string with this key. An error leaves the strings unchanged.
+    /// An error leaves the strings unchanged.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
         let Some(text) = Text::ALL.into_iter().find(|it| it.key() == key) else {
             return Err(format!(
