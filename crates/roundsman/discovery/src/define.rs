@@ -230,7 +230,7 @@ impl Template {
         selects.then_some(module)
     }
 
-    /// The target's name. It includes the module, because one address may have several probes.
+    /// Includes the module, because one address may have several probes.
     fn target_name(&self, name: &str, found: &ListedTarget) -> String {
         let label = self.name_from.as_ref();
         let label = label.and_then(|label| found.labels.get(&**label));

@@ -97,7 +97,7 @@ impl HttpSd {
         Err(format!("too many redirects (limit: {REDIRECTS_MAX})"))
     }
 
-    /// The configured headers. Secrets are read again for each request.
+    /// Secrets are read again for each request.
     fn headers(&self) -> Result<Vec<(String, String)>, String> {
         let mut headers = Vec::new();
         for (name, value) in &self.headers {

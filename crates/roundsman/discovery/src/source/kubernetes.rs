@@ -278,7 +278,7 @@ fn checked_namespace(name: &str) -> Result<String, String> {
     }
 }
 
-/// Reads `selectors`. The API server validates their syntax.
+/// The API server validates their syntax.
 fn selectors(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,

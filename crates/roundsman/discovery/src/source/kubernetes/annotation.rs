@@ -25,7 +25,6 @@ pub(super) fn is_annotated(object: &Object) -> bool {
 }
 
 impl KubernetesSd {
-    /// The targets that the annotation of `object` specifies.
     pub(crate) fn annotated(&self, object: &Object) -> Result<Vec<Annotated>, String> {
         let annotations = &object.metadata.annotations;
         let mut names = annotations.keys();

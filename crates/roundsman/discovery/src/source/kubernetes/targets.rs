@@ -187,7 +187,7 @@ pub(super) fn service_labels(service: &Object, port: &Port) -> Meta {
         .with_some("service_loadbalancer_ip", balancer)
 }
 
-/// The paths of a rule. A missing or empty path is `/`.
+/// A missing or empty path is `/`.
 pub(super) fn paths(rule: &Rule) -> impl Iterator<Item = &str> {
     let paths = rule.http.paths.iter();
     let paths = paths.map(|it| if it.path.is_empty() { "/" } else { &it.path });
