@@ -134,7 +134,7 @@ pub(super) fn request_body(endpoint: Input<'_>, entry: &mut Entry) -> Option<Str
     Some(body)
 }
 
-/// The TLS options. Gatus sends a client certificate only for some types of endpoint.
+/// Gatus sends a client certificate only for some types of endpoint.
 pub(super) fn tls(client: Input<'_>, sends_certificate: bool) -> Keys {
     let mut tls = Keys::default();
     let own = client.get("tls");
