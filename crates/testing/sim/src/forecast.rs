@@ -142,7 +142,7 @@ impl Simulation {
     /// The maximum of `nodes * targets`. The product matters because each node has a row for each target.
     pub const ROWS_MAX: u64 = 1_000_000;
 
-    /// Runs the simulation. It gives the same result on every machine.
+    /// Gives the same result on every machine.
     #[must_use]
     pub fn run(&self) -> Forecast {
         measure::forecast(

@@ -177,7 +177,6 @@ pub struct Status {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event {
     pub at: Time,
-    /// The target.
     pub target: usize,
     /// The new state; `None` if the target was deleted.
     pub to: Option<State>,

@@ -1,8 +1,7 @@
 //! Checks that a target gets the retries that its `retry_interval` calls for, and no others.
 //!
-//! A *streak* consists of the consecutive results that contradict a target's state. A check that
-//! leaves a streak incomplete is followed by a *retry*. Every other check must be a scheduled one,
-//! and those are an interval apart.
+//! A check that leaves a streak incomplete is followed by a retry. Every other check must be a
+//! scheduled one, and those are an interval apart.
 
 use base::{Duration, Time};
 

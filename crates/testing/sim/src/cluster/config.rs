@@ -51,7 +51,7 @@ fn locations(target: &Target) -> Option<Locations> {
     Some(Locations::Each(zones, rule))
 }
 
-/// Builds a target's definition. Its version number, `edition`, becomes a label so that the API shows it.
+/// The version number, `edition`, becomes a label so that the API shows it.
 #[must_use]
 pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition {
     let edition = (edition > 0).then(|| ("edition".into(), edition.to_string().into()));

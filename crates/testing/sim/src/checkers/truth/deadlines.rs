@@ -11,7 +11,7 @@ const TARGET_BYTES: u64 = 128;
 /// The traffic that each node may receive, as a multiple of the size of the changed data.
 pub(crate) const AMPLIFICATION: u64 = 4;
 
-/// The longest time between two checks of a streak, whose results contradict the target's state.
+/// The longest time between two checks of a streak.
 pub(crate) fn streak_step(target: &Target) -> Duration {
     let after_timeout = |retry: Duration| (retry + target.timeout).min(target.interval);
     target.retry.map_or(target.interval, after_timeout)

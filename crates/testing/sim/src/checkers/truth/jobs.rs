@@ -1,4 +1,4 @@
-//! Works out when a job is late. A job is a target that sends heartbeats instead of being probed.
+//! Works out when a job is late.
 
 use base::{Duration, Time};
 

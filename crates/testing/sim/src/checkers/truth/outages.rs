@@ -91,7 +91,6 @@ impl Truth<'_> {
         starts.take_while(|from| *from <= at).last().unwrap_or(at)
     }
 
-    /// Returns the onset of a gap that began on `node` at `began`.
     pub(crate) fn onset_of_gap(&self, target: usize, node: usize, began: Time) -> Onset {
         let passes = self.passes_for(target, node);
         let last_pass = passes.take_while(|pass| pass.at <= began).last();
@@ -102,7 +101,7 @@ impl Truth<'_> {
         }
     }
 
-    /// Returns the onset of an outage that was first shown at `shown`.
+    /// `shown` is when the outage was first shown.
     pub(crate) fn onset_of_outage(&self, target: usize, shown: Time) -> Onset {
         let probes = self.own_checks(target);
         let probes = Vec::from_iter(probes.take_while(|probe| probe.end() <= shown));
