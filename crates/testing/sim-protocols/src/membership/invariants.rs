@@ -45,7 +45,6 @@ pub enum Invariant {
     NoSpinning,
 }
 
-/// A violation of a membership invariant.
 pub type Violation = world::Violation<Invariant>;
 
 /// How long conditions must have been good before a declared death counts as false. It exceeds any

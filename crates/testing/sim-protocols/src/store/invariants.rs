@@ -30,5 +30,4 @@ pub enum Invariant {
     Bounded,
 }
 
-/// A violation of a store invariant.
 pub type Violation = world::Violation<Invariant>;

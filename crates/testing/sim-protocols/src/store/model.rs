@@ -1,9 +1,9 @@
 //! The reference model: every write with its causal past, and each host's knowledge of them.
 //!
-//! A dot is the version (origin and sequence number) of one write. The model is built from the
-//! requested writes and the nodes' visible state, never from the store's own causal contexts. A
-//! dot's past is what its writer held under the key, transitively. A node that has seen a set of
-//! dots must hold those that are in the past of no other, except for garbage-collected deletes.
+//! The model is built from the requested writes and the nodes' visible state, never from the
+//! store's own causal contexts. A dot's past is what its writer held under the key, transitively.
+//! A node that has seen a set of dots must hold those that are in the past of no other, except for
+//! garbage-collected deletes.
 
 use std::collections::BTreeMap;
 

@@ -125,7 +125,6 @@ impl Scenario {
     }
 }
 
-/// The name of the `n`-th key.
 #[must_use]
 pub(crate) fn key(n: u64) -> Vec<u8> {
     format!("key-{n}").into_bytes()
