@@ -87,7 +87,7 @@ pub struct Plan {
     pub hosts: u32,
     /// The initial settings of every link.
     pub link: Link,
-    /// The faults, ordered by time.
+    /// Ordered by time.
     pub faults: Vec<(Time, Fault)>,
     /// The time after which no fault is active.
     pub healthy_from: Time,

@@ -126,7 +126,7 @@ impl<N: Node> World<N> {
         self.machines[host.index()].boot_count
     }
 
-    /// Returns a host's disk. Pending writes are not visible on it.
+    /// Pending writes are not visible on the disk.
     #[must_use]
     pub fn disk(&self, host: Host) -> &Disk {
         &self.machines[host.index()].disk
