@@ -31,7 +31,7 @@ impl Process {
         Pid::from_child(&self.0)
     }
 
-    /// Sends a signal. The process must not have been waited for.
+    /// The process must not have been waited for.
     pub fn signal(&self, signal: Signal) {
         kill_process(self.pid(), signal).expect("a living process");
     }
@@ -116,7 +116,6 @@ pub fn run(command: &mut Command) -> String {
     String::from_utf8(output.stdout).expect("the output is text")
 }
 
-/// Runs a command, and returns whether it starts and succeeds.
 pub fn succeeds(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
 }
