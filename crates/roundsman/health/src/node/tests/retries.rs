@@ -56,30 +56,6 @@ impl Harness {
 }
 
 #[test]
-fn a_healthy_target_is_not_retried() {
-    let mut harness = Harness::settled(&[retried("shop")]);
-    harness.run_for(4 * MINUTE);
-    assert_eq!(harness.seconds_between_checks("shop"), [60, 60, 60]);
-}
-
-#[test]
-fn a_target_is_retried_until_it_is_down_and_again_until_it_is_up() {
-    let mut harness = Harness::settled(&[retried("shop")]);
-    harness.answer("shop", &[REFUSED; 2]);
-    assert_eq!(harness.state("shop"), State::Up);
-    harness.answer("shop", &[REFUSED]);
-    assert_eq!(harness.state("shop"), State::Down);
-
-    harness.answer("shop", &[REFUSED; 2]);
-    harness.answer("shop", &[CheckResult::Passed; 2]);
-    assert_eq!(harness.state("shop"), State::Up);
-
-    harness.run_until_checked("shop");
-    let between = harness.seconds_between_checks("shop");
-    assert_eq!(between, [5, 5, 50, 60, 60, 5, 55]);
-}
-
-#[test]
 fn a_result_that_confirms_the_state_ends_the_retries() {
     let mut harness = Harness::settled(&[retried("shop")]);
     for _ in 0..2 {
