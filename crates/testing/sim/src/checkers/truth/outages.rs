@@ -54,7 +54,33 @@ impl Truth<'_> {
         let mut later = self.own_checks(target).filter(|probe| probe.end() >= began);
         let pass = later.find(|probe| probe.response == Response::Good);
 
-        pass.map_or(NEVER, |pass| self.next_recovery(target, at.max(pass.end())))
+        let Some(pass) = pass else {
+            return NEVER;
+        };
+        let up = self.shown_up(target) - &self.restarts_in_outage(target);
+
+        let later = up & &Spans::since(at.max(pass.end()));
+        later.first().unwrap_or(NEVER)
+    }
+
+    /// Returns the times when a node is stopped, and shows an outage both before and after. That outage does
+    /// not end merely because only the nodes that are cut off from it are running.
+    fn restarts_in_outage(&self, target: usize) -> Spans {
+        let mut restarts = Vec::new();
+        for (node, record) in self.nodes() {
+            let shows = |is_outage| {
+                record.shows(target, |status| status.state.is_outage() == is_outage)
+                    & &self.runs[node]
+            };
+            let outages = Vec::from_iter(shows(true).iter());
+            let between = outages.windows(2).map(|pair| (pair[0].1, pair[1].0));
+            restarts.extend(between.filter(|&(from, to)| {
+                (shows(false) & &Spans::from_iter([(from, to)]))
+                    .first()
+                    .is_none()
+            }));
+        }
+        Spans::from_iter(restarts)
     }
 
     /// Returns when a gap that `node` has at `at` ends with a passed check. The API may show the target as up
