@@ -10,7 +10,7 @@ mod review;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Wall};
-use model::{InconclusiveReason, Onset, split_zone};
+use model::{InconclusiveReason, Onset, State, Transition, split_zone};
 
 use super::Incidents;
 use super::condition::{Condition, Facts, decide_condition};
@@ -265,7 +265,9 @@ impl Incidents {
                 let earlier_start = previous_gap_start
                     .or(self.alerts.known_outage_start(row.name()))
                     .or(self.preceding_zone_loss(cx, slot, row));
-                subject.continuing(earlier_start)
+                subject
+                    .including(unrecovered_since(&facts, row))
+                    .continuing(earlier_start)
             }
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
                 let since = gap_start(&facts, opened);
@@ -324,6 +326,20 @@ impl Incidents {
         };
         with_gap_incident(subject, row, since, cause, zones_to_blame)
     }
+}
+
+/// The time since which notified outages were interrupted without a recovery, so that the current one
+/// continues them. The state of a target with `each` changes when zones come and go, and a job's failure is
+/// discounted after a maintenance window.
+fn unrecovered_since(facts: &Facts, row: &OpenRow) -> Option<Wall> {
+    let notified = facts.notified_start?;
+    if facts.ongoing_zone_failure.is_some() {
+        return Some(notified);
+    }
+    let last_recovery = row.status.last_recovery();
+    let is_discounted = |it: &Transition| (it.from, it.to) == (State::Down, State::Unknown);
+    let was_discounted = row.status.recent.iter().any(is_discounted);
+    (was_discounted && notified >= last_recovery).then_some(last_recovery)
 }
 
 /// The target to examine when the row in `slot` has changed, or `None` if it has been removed. A

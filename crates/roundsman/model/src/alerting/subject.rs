@@ -334,6 +334,15 @@ impl Subject {
         self
     }
 
+    /// Makes the outage a part of those that began `since`, so that a sink gets no recovery in between.
+    pub fn including(mut self, since: Option<Wall>) -> Self {
+        let mut incidents = self.incidents.iter_mut();
+        if let Some(outage) = incidents.find(|it| it.kind == Kind::Outage) {
+            outage.floor = since.map_or(outage.floor, |since| since.min(outage.floor));
+        }
+        self
+    }
+
     /// Moves the start of the outage back to `began`, the start of a preceding gap in which no node could
     /// check the target. The gap and the downtime then form one outage, so a sink's delay
     /// ([`Sink::after`](super::Sink::after)) does not restart.
