@@ -39,6 +39,8 @@ pub(crate) struct ActiveCheck {
     pub(crate) owes_streak: bool,
     /// The last check has passed or failed, as opposed to being inconclusive or still running.
     pub(crate) was_conclusive: bool,
+    /// The last conclusive check has failed.
+    pub(crate) is_failing: bool,
     /// The last check confirmed the current status: it was conclusive and left no verdict pending.
     pub(crate) confirms_status: bool,
     /// A check has failed on this node. Reset when a check passes while the target is already up.

@@ -23,6 +23,7 @@ fn count_in_streak(active: &mut ActiveCheck, result: CheckResult) -> Option<Stat
     let passed = result == CheckResult::Passed;
     let new_state = active.counters.step(active.rule, passed);
     active.was_conclusive = true;
+    active.is_failing = !passed;
     active.confirms_status = new_state.is_none() && active.counters.is_at_rest();
     new_state
 }

@@ -246,7 +246,7 @@ impl Verdicts {
         replaced: &StatusEntry,
     ) {
         let outage = &replaced.status;
-        let is_own = replaced.by == cx.members().name && cx.active[slot.index()].has_failed;
+        let is_own = replaced.by == cx.members().name && cx.active[slot.index()].is_failing;
         if !is_own || !outage.is_outage() {
             return;
         }
