@@ -65,9 +65,10 @@ pub fn no_alert(handle: &NodeHandle, name: &str) -> Error {
 
 pub async fn find(handle: &NodeHandle, query: AlertQuery) -> Result<OpenAlerts, Error> {
     let targets: BTreeSet<Arc<str>> = match &query {
-        AlertQuery::Targets(names) | AlertQuery::Names(names) | AlertQuery::GroupsOf(names) => {
-            names.iter().cloned().collect()
-        }
+        AlertQuery::Targets(names)
+        | AlertQuery::Names(names)
+        | AlertQuery::Explained(names)
+        | AlertQuery::GroupsOf(names) => names.iter().cloned().collect(),
         AlertQuery::Ids(ids) => ids
             .iter()
             .filter(|it| it.kind == AlertKind::Outage)

@@ -16,13 +16,14 @@ pub async fn of_target(handle: &NodeHandle, name: &str, audience: Audience) -> V
         return Vec::new();
     }
     // The rest of an explanation is useful without them, so an overloaded node still responds.
-    let query = AlertQuery::Targets(vec![name.into()]);
+    let query = AlertQuery::Explained(vec![name.into()]);
     let found = acknowledgements::find(handle, query).await;
 
     let mut described = Vec::new();
     for (alert, routes) in found.unwrap_or_default().routes {
-        // The search also returns the target's dependents.
-        let own = routes.iter().filter(|_| *alert.name == *name);
+        // The search also returns the target's dependents, and a node of the same name.
+        let is_own = *alert.name == *name && alert.kind.is_of_target();
+        let own = routes.iter().filter(|_| is_own);
         described.extend(own.map(|route| api::Route {
             alert: alert.kind.name().into(),
             sink: route.sink.to_string(),

@@ -14,8 +14,8 @@ use crate::alerts::acknowledgements::{Acknowledgements, AlertId, AlertKind, List
 use crate::alerts::records::Records;
 use crate::alerts::route::{Asker, Decision, Opening, Sources};
 
-/// How many alerts of a result get their routes.
-const EXPLAINED_MAX: usize = 100;
+/// How many alerts of a result get their routes. Each may have to be matched against every silence.
+const EXPLAINED_MAX: usize = 50;
 
 /// The alerts to find. The dependents that they suppress are always added.
 #[derive(Clone, Debug)]
@@ -24,7 +24,9 @@ pub enum AlertQuery {
     Targets(Vec<Arc<str>>),
     /// Those of the targets, nodes and zones with these names.
     Names(Vec<Arc<str>>),
-    /// The same, and those that were notified together with them.
+    /// The same, with [`OpenAlerts::routes`].
+    Explained(Vec<Arc<str>>),
+    /// The same as `Names`, and those that were notified together with them.
     GroupsOf(Vec<Arc<str>>),
     /// Exactly these.
     Ids(Vec<AlertId>),
@@ -77,7 +79,7 @@ impl Alerts {
         };
         match query {
             AlertQuery::Targets(names) => names.iter().for_each(|name| search.add_subject(name)),
-            AlertQuery::Names(names) => search.add_names(names),
+            AlertQuery::Names(names) | AlertQuery::Explained(names) => search.add_names(names),
             AlertQuery::GroupsOf(names) => {
                 search.add_names(names);
                 let keys = search.found_keys();
@@ -95,7 +97,9 @@ impl Alerts {
         search.add_dependents();
 
         let mut found = search.found;
-        found.routes = self.routes(&found.items[..found.items.len().min(EXPLAINED_MAX)], wall);
+        if matches!(query, AlertQuery::Explained(_)) {
+            found.routes = self.routes(&found.items[..found.items.len().min(EXPLAINED_MAX)], wall);
+        }
         found
     }
 
@@ -103,6 +107,7 @@ impl Alerts {
     fn routes(&self, alerts: &[OpenAlert], wall: Wall) -> BTreeMap<AlertId, Vec<Route>> {
         let ids = Vec::from_iter(alerts.iter().map(|alert| alert.id.subject()));
         let mut routes: BTreeMap<AlertId, Vec<Route>> = BTreeMap::new();
+        let mut answers = BTreeMap::new();
         for pipeline in self.pipelines.values() {
             let Some(sink) = pipeline.sink().filter(|it| it.subscriptions.has_alerts()) else {
                 continue;
@@ -112,7 +117,7 @@ impl Alerts {
                 subjects: &self.cx.subjects,
                 records: pipeline.records(),
                 retries: pipeline.retries(),
-                asker: Asker::Reader(&self.cx.silences),
+                asker: Asker::Reader(&self.cx.silences, &mut answers),
                 opening: Opening::of(sink, pipeline.senders(), wall),
                 wall,
                 defect: self.cx.defect,

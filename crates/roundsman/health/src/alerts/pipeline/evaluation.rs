@@ -211,7 +211,8 @@ impl Pipeline {
 
                 let lacks_answer = std::mem::take(&mut sources.lacks_answer);
                 due.is_incomplete |= lacks_answer;
-                if course != Course::Open || is_repeat_due || lacks_answer {
+                let awaits_revision = subject.is_none() && awaits_targets;
+                if course != Course::Open || is_repeat_due || lacks_answer || awaits_revision {
                     self.groups.keep_unsettled(record.group);
                 }
             }

@@ -41,14 +41,18 @@ impl Opening {
 pub(in crate::alerts) enum Asker<'a> {
     /// An evaluation, which uses the cache and the turn's budget.
     Evaluation(&'a mut Silences),
-    Reader(&'a Silences),
+    /// A reader, with the answers that it has had for other sinks.
+    Reader(
+        &'a Silences,
+        &'a mut BTreeMap<(Arc<str>, Query), Suppression>,
+    ),
 }
 
 impl Asker<'_> {
     fn silences(&self) -> &Silences {
         match self {
             Self::Evaluation(silences) => silences,
-            Self::Reader(silences) => silences,
+            Self::Reader(silences, _) => silences,
         }
     }
 }
@@ -104,12 +108,25 @@ impl<'a> Sources<'a> {
             suppression: Suppression::Clear,
         };
 
-        // The other facts are costly, and do not matter unless the incident is routed here.
-        if facts.is_routed {
-            facts.has_failed_inside_hours =
-                facts.is_outside_hours && self.has_failed_inside_hours(id, &facts);
-            facts.flaps = self.flaps(id, subject);
-            facts.gets_outage = incident.kind.asset().is_some() && self.gets_outage(id, subject);
+        if !facts.is_routed {
+            return decide(&facts);
+        }
+
+        facts.has_failed_inside_hours =
+            facts.is_outside_hours && self.has_failed_inside_hours(id, &facts);
+        // Each question about the silences uses the turn's budget, so ask only those that can matter.
+        match incident.kind {
+            Kind::Outage if sent.is_none() && !self.sink.after.is_zero() => {
+                let flapping = self.unplanned_flapping(id, subject);
+                facts.flaps.downtime = flapping.map_or(Duration::ZERO, |it| it.downtime);
+            }
+            Kind::Flapping if sent.is_none() => {
+                facts.flaps.count = self.unplanned_outages(id, subject)
+            }
+            Kind::Certificate | Kind::Domain => facts.gets_outage = self.gets_outage(id, subject),
+            _ => {}
+        }
+        if matches!(decide(&facts), Decision::Due(_)) {
             facts.suppression = self.suppression(id, subject, incident.kind);
         }
         decide(&facts)
@@ -168,15 +185,12 @@ impl<'a> Sources<'a> {
                 .has_failed_alert(id, facts.incident.kind, began)
     }
 
-    fn flaps(&mut self, id: &Arc<str>, subject: &Subject) -> Flaps {
-        let flapping = self.unplanned_flapping(id, subject);
-        let unplanned = subject.downs.iter().filter(|began| {
-            self.ask(id, subject, Query::PastOutage(**began)) == Suppression::Clear
-        });
-        Flaps {
-            count: unplanned.count(),
-            downtime: flapping.map_or(Duration::ZERO, |flapping| flapping.downtime),
-        }
+    fn unplanned_outages(&mut self, id: &Arc<str>, subject: &Subject) -> usize {
+        let answers = subject
+            .downs
+            .iter()
+            .map(|at| self.ask(id, subject, Query::PastOutage(*at)));
+        answers.filter(|it| *it == Suppression::Clear).count()
     }
 
     /// The target's flapping, unless one of its last outages began during a silence or maintenance.
@@ -231,7 +245,12 @@ impl<'a> Sources<'a> {
     fn ask(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Suppression {
         let answer = match &mut self.asker {
             Asker::Evaluation(silences) => silences.ask(id, subject, query),
-            Asker::Reader(silences) => silences.search(subject, query),
+            Asker::Reader(silences, answers) => {
+                let answer = answers.entry((Arc::clone(id), query));
+                answer
+                    .or_insert_with(|| silences.search(subject, query))
+                    .clone()
+            }
         };
         self.lacks_answer |= answer == Suppression::Unknown;
         answer

@@ -37,7 +37,7 @@ pub(in crate::alerts) enum Suppression {
 }
 
 /// A question about one incident of a subject: whether a silence suppresses it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::alerts) enum Query {
     /// Whether an incident of this kind is suppressed now.
     Now(Kind),

@@ -6,7 +6,7 @@ use super::*;
 
 impl Harness {
     fn decision(&self, name: &str) -> Decision {
-        let query = AlertQuery::Targets(vec![name.into()]);
+        let query = AlertQuery::Explained(vec![name.into()]);
         let mut routes = self.core.open_alerts(&query, self.now, self.wall()).routes;
         let id = AlertId::parse(&format!("outage/{name}")).unwrap();
         routes.remove(&id).unwrap().remove(0).decision
@@ -117,4 +117,52 @@ fn the_cost_of_a_change_does_not_grow_with_the_outages_that_were_sent() {
         MATCHES.take()
     };
     assert_eq!(matches_for_one_change(1_000), matches_for_one_change(10));
+}
+
+#[test]
+fn outages_that_were_sent_are_not_matched_against_the_silences_after_a_restart() {
+    thread_local!(static MATCHES: Cell<usize> = const { Cell::new(0) });
+    let mut harness = Harness::new();
+    harness.patterns = Patterns(|_, _| {
+        MATCHES.set(MATCHES.get() + 1);
+        false
+    });
+    (0..200).for_each(|n| harness.set_state(&format!("t{n}"), State::Down));
+    harness.run_minutes(1);
+    harness.received.clear();
+
+    harness.silence("other", 60, Quieting::Silence);
+    let mut silence = Silence::clone(&harness.core.quiet().silences["s1"]);
+    silence.of[0].is_regex = true;
+    harness
+        .entries
+        .insert(Key::Silence("s1".into()), silence.encode());
+    harness.boot();
+    harness.stays("web", State::Down, 1);
+
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+    assert_eq!(MATCHES.take(), 1);
+}
+
+#[test]
+fn a_revision_that_is_pending_for_one_slice_does_not_lose_a_recovery() {
+    let mut harness = Harness::new();
+    (0..SLICE + 50).for_each(|n| harness.set_state(&format!("t{n:03}"), State::Down));
+    harness.run_minutes(1);
+    harness.received.clear();
+    harness.subjects.remove("t149");
+    harness.answer = Answer::Refused("refused".into());
+    harness.boot();
+    harness.run_minutes(10);
+
+    harness.now += Duration::from_secs(1);
+    harness.handle(Input::Complete);
+    harness.core.set_revision_pending(true);
+    harness.now += SLICE_EVERY;
+    harness.turn();
+    harness.core.set_revision_pending(false);
+
+    harness.answer = Answer::Delivered;
+    harness.run_minutes(60);
+    assert_eq!(harness.received(), ["Ends 1 t149"]);
 }

@@ -266,7 +266,7 @@ async fn alerts_of(viewer: &Viewer, names: BTreeSet<Arc<str>>) -> Result<OpenAle
     if names.is_empty() {
         return Ok(OpenAlerts::default());
     }
-    let query = AlertQuery::Names(names.into_iter().collect());
+    let query = AlertQuery::Explained(names.into_iter().collect());
     Ok(acknowledgements::find(&viewer.app.handle, query).await?)
 }
 
