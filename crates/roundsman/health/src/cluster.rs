@@ -26,6 +26,7 @@ mod responder;
 #[cfg(test)]
 pub(crate) mod testing;
 mod unlisted;
+pub(crate) mod uplink;
 pub(crate) mod view;
 mod wire;
 mod zones;

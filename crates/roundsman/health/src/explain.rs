@@ -10,8 +10,8 @@ use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time, Wall};
 use model::{CheckResult, InconclusiveReason, Phase, Phases, Reason, State, TlsFallback};
 
+use crate::cluster::uplink::Finding;
 use crate::targets::{get_state, state_number};
-use crate::uplink::Finding;
 pub use job::{JobMessage, JobReport, JobRun, RunState};
 pub(crate) use requests::{StatsQuery, StatsRequests};
 

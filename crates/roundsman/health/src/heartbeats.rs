@@ -61,7 +61,7 @@ pub(crate) enum Effect {
     CheckNow(Slot),
     /// Check the target again at the given time, or up to one second later.
     Retry(Slot, Time),
-    TestUplink(crate::uplink::Input),
+    TestUplink(crate::cluster::uplink::Input),
     /// Set the target to `unknown`, with this detail.
     Unknown(Slot, Option<Arc<str>>),
     /// Write this status, which differs from the current one only in its detail text.

@@ -18,6 +18,7 @@ mod fault_reports;
 mod faults;
 pub(crate) mod gaps;
 pub(crate) mod holds;
+pub mod journal;
 mod journal_gaps;
 mod long_pauses;
 mod nodes;

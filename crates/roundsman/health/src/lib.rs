@@ -14,12 +14,10 @@ mod defect;
 mod explain;
 mod heartbeats;
 mod incidents;
-pub mod journal;
 mod node;
 mod schedule;
 mod targets;
 mod timing;
-mod uplink;
 mod verdicts;
 mod view;
 
@@ -50,6 +48,7 @@ pub mod alerting {
 pub use cluster::commits::{Answer, Batch, Request};
 pub use cluster::disk::{Key, Record, Write};
 pub use cluster::origin_limit::{OriginUsage, reset_origins};
+pub use cluster::uplink::Finding;
 pub use cluster::view::{
     Accusation, ClusterView, Freshness, MemberView, Vote, Votes, format_votes,
 };
@@ -59,6 +58,7 @@ pub use config::items::{ApiItem, ItemId};
 pub use defect::{Defect, HAS_DEFECTS};
 pub use explain::requests::StatsQuery;
 pub use heartbeats::{Heartbeat, RunId, Signal};
+pub use incidents::journal;
 pub use membership::State as MemberState;
 pub use model::*;
 pub use node::input::{Input, Output};
@@ -69,7 +69,6 @@ pub use schedule::Totals;
 pub use targets::encoding::count_on_under;
 pub use targets::pause::{Pause, Pauses, Selector};
 pub use targets::row::{FIRST_HEARTBEAT, OpenRow, Row};
-pub use uplink::Finding;
 pub use view::Reach;
 pub use view::staging::Diff;
 pub use view::{

@@ -32,6 +32,7 @@ use model::definition::is_zone_check;
 use model::outcome::Probed;
 
 use crate::alerts::{self, Key};
+use crate::cluster::uplink::{self, Contact};
 use crate::cluster::{
     Answer, Cluster, Commits, Dropped, Known, Origins, Reply, Request, Responder, Section, origins,
     status_key,
@@ -41,11 +42,9 @@ use crate::context::Shared;
 use crate::explain::{Explanation, OwnerStats, RecentResults, StatsQuery, StatsRequests, requests};
 use crate::heartbeats::Heartbeats;
 use crate::incidents::Incidents;
-use crate::journal::EventLog;
-use crate::journal::JournalWriter;
+use crate::incidents::journal::{EventLog, IncidentKind, JournalWriter, Topic};
 use crate::schedule::{self, Scheduler, Totals};
 use crate::targets::{PauseStore, Role, Row};
-use crate::uplink::{self, Contact};
 use crate::verdicts::Verdicts;
 use crate::view::View;
 use crate::view::notice::Notices;
@@ -464,8 +463,10 @@ impl Node {
         let is_in_effect = silence.until > silence.updated;
         if is_in_effect
             && let Some(scope) = alerts::Scope::of(silence)
-            && let Some(topic) = scope.alert.topic()
+            // The journal has no warnings.
+            && let Some(kind) = IncidentKind::from_name(scope.alert.kind.name())
         {
+            let topic = Topic::new(kind, &scope.alert.name);
             let cx = &mut self.shared.context();
             self.journal.acknowledged(cx, topic, scope.began, silence);
         }

@@ -34,9 +34,9 @@ use model::alerting::Warning;
 use model::container::Watch;
 use model::{Check, CheckResult, Definition, Dial, Reason, Source};
 
+use crate::cluster::uplink::{self, Avoided, Uplink};
 use crate::cluster::{Cluster, LogEvent, Streak, VoteReply};
 use crate::context::Context;
-use crate::uplink::{self, Avoided, Uplink};
 use amend::Amendments;
 pub(crate) use cause::{Cause, is_cut_off_detail};
 use coverage::Coverage;

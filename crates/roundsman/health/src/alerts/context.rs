@@ -13,8 +13,8 @@ use super::agenda::Agenda;
 use super::silences::Silences;
 use super::subjects::Subjects;
 use crate::cluster::keys::alerts::Key;
+use crate::cluster::uplink::Avoided;
 use crate::defect::Defect;
-use crate::uplink::Avoided;
 pub(crate) use usable_sinks::UsableSinks;
 
 /// The state that belongs to no sink. Each step of a stage borrows it.

@@ -18,7 +18,7 @@ use super::retries::Retries;
 use super::route::Router;
 use super::senders::{Senders, Switch};
 use crate::cluster::keys::alerts::Key;
-use crate::uplink::Avoided;
+use crate::cluster::uplink::Avoided;
 use evaluation::Evaluation;
 
 /// All that this node knows about one sink. It outlives the sink's settings, because its records must

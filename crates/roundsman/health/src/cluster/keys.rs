@@ -16,7 +16,7 @@
 //! | `x`, node id | like `o`, but for a forgotten node; all nodes then retire its origins |
 //! | `p`, selector | a pause that an operator has set (`targets/pause.rs`) |
 //! | `e`, section, 0, name | a config item that was created through the API (`config/items.rs`) |
-//! | `j`, time, hashes | a record of the journal (`journal/entry.rs`) |
+//! | `j`, time, hashes | a record of the journal (`incidents/journal/entry.rs`) |
 //! | `n` … | alert state (`keys/alerts.rs`) |
 //!
 //! A target's status and definition have separate keys, so writing a status cannot restore a deleted target.

@@ -6,11 +6,11 @@ use base::{Duration, Slot, Time};
 use model::{CheckResult, InconclusiveReason, Outcome, Phase, Push, State, Status};
 
 use super::{Effect, Heartbeats, Record};
+use crate::cluster::uplink::{self, Proof};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{AFTER_MAINTENANCE, FIRST_HEARTBEAT, Role};
 use crate::timing::{CATCH_UP, DUE_TEST_EVERY, OVERDUE, REJOIN, SETTLE, SPREAD, TICK};
-use crate::uplink::{self, Proof};
 use crate::verdicts::Verdicts;
 
 const LATE: &str = "the heartbeat is late, unless it was sent while no node could receive it";

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use super::FaultDelivery;
 use super::Incidents;
 use crate::alerts::{self, Fault, Key, Kind, fault_id};
+use crate::cluster::uplink::Uplink;
 use crate::context::Context;
 use crate::targets::Pauses;
-use crate::uplink::Uplink;
 
 impl Incidents {
     pub(crate) fn report_fault(&mut self, cx: &mut Context<'_>, fault: Fault, text: Option<&str>) {

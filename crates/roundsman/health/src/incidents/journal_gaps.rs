@@ -11,7 +11,7 @@ use super::Incidents;
 use super::nodes::is_remembered_by_peer;
 use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
-use crate::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
+use crate::incidents::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
 use crate::timing::{BACKLOG, PEER_TIMEOUT, RESTART};
 use crate::verdicts::{Verdicts, is_cut_off_detail};
 

@@ -12,9 +12,9 @@ use super::Incidents;
 use super::absences::{Why, name_in_id};
 use super::gaps::{Gaps, disk_only_member_key};
 use crate::alerts::{self, Key, Subject, UsableSinks};
+use crate::cluster::uplink::Uplink;
 use crate::context::Context;
 use crate::timing::RESTART;
-use crate::uplink::Uplink;
 use crate::verdicts::Verdicts;
 
 const SILENT: &str = "the node does not respond to other nodes";

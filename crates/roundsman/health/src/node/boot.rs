@@ -13,7 +13,7 @@ use super::orphans::Orphans;
 use super::saved::Saved;
 use crate::alerts;
 use crate::cluster::{Key, Record, Write};
-use crate::journal::SavedEvents;
+use crate::incidents::journal::SavedEvents;
 use crate::targets::encoding::SavedStreak;
 
 impl Node {

@@ -12,16 +12,16 @@ use model::{Check, Reason, State};
 use super::Node;
 use super::input::Output;
 use crate::alerts::{self, Key};
+use crate::cluster::uplink;
 use crate::cluster::{LogEvent, Reply, Request};
 use crate::config::{self, ConfigSync};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::explain::requests;
 use crate::heartbeats::{self, Heartbeats};
+use crate::incidents::journal::{EventLog, event_log};
 use crate::incidents::{self, Incidents};
-use crate::journal::{EventLog, event_log};
 use crate::schedule::{self, Scheduler};
-use crate::uplink;
 use crate::verdicts::{self, Verdicts};
 
 /// Defines a method that calls a component with a context, and then applies the pending effects.

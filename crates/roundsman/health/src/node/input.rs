@@ -19,7 +19,7 @@ use crate::cluster::{Answer, Batch, LogEvent, Record, Request, Write};
 use crate::config::{ApiItem, ItemId};
 use crate::explain::{Missing, OwnerStats, RecentResults, StatsQuery};
 use crate::heartbeats::Signal;
-use crate::journal::RecordId;
+use crate::incidents::journal::RecordId;
 use crate::targets::{Pause, Selector};
 use crate::view::{Diff, View};
 

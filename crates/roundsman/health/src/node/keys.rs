@@ -9,7 +9,7 @@ use model::file::TARGETS;
 use crate::cluster::TARGETS_KEY;
 use crate::cluster::keys::alerts;
 use crate::config::ItemId;
-use crate::journal::RecordId;
+use crate::incidents::journal::RecordId;
 use crate::targets::Selector;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

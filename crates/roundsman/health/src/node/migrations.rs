@@ -11,7 +11,7 @@ use store::Store;
 
 use crate::alerts;
 use crate::cluster::{Key, Record, Write, definition_key, status_key};
-use crate::journal::event_log::{KEPT, place, recent};
+use crate::incidents::journal::event_log::{KEPT, place, recent};
 use crate::targets::{StatusEntry, encoding};
 
 /// The writes that convert `records`, which must be committed together. There are none if nothing is left to convert.

@@ -7,7 +7,7 @@ use base::Wall;
 use model::Status;
 
 use crate::cluster::{Cluster, ClusterConfig, Key, Known, LogEvent, Record, status_key};
-use crate::journal::SavedEvents;
+use crate::incidents::journal::SavedEvents;
 use crate::targets::encoding::{self, SavedStreak};
 
 #[derive(Debug, Default)]

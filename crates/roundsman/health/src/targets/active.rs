@@ -8,8 +8,8 @@ use model::{Onset, Rule};
 
 use super::rows::grow_to;
 use super::streak::Counters;
+use crate::cluster::uplink::PathId;
 use crate::cluster::{Carried, RoundNumber};
-use crate::uplink::PathId;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ActiveCheck {

@@ -13,11 +13,11 @@ use super::Verdicts;
 use super::cause::Cause;
 use super::yields::cause_of_yields;
 use crate::cluster::Streak;
+use crate::cluster::uplink::Uplink;
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::Row;
 use crate::timing::{PEER_TIMEOUT, RESTART, REVIEW_LATE_EVERY, REVIEW_PER_TARGET};
-use crate::uplink::Uplink;
 
 /// The last review that late owners have caused.
 #[derive(Debug, Default)]

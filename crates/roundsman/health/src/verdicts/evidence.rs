@@ -16,11 +16,11 @@ use model::outcome::Probed;
 use model::{CheckResult, InconclusiveReason, State};
 
 use super::{Effect, Verdicts};
+use crate::cluster::uplink::{self, Attempt, Path, PathId, Proof, Route, Symptom};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::{ActiveCheck, Role, streak};
 use crate::timing::{RETRANSMISSION, RETRY_AFTER, TEST_TIMEOUT};
-use crate::uplink::{self, Attempt, Path, PathId, Proof, Route, Symptom};
 use judge::{Facts, Judgement, judge};
 use paths::has_room_for_test;
 use symptoms::{failed_at_proxy, is_timeout, symptom_of};

@@ -18,7 +18,6 @@ use model::alerting::{
 };
 
 use super::OpenAlert;
-use crate::journal::{IncidentKind, Topic};
 
 /// How long an acknowledgement lasts, so that a forgotten incident is notified again.
 const ACKNOWLEDGEMENT_LASTS: Duration = Duration::from_hours(7 * 24);
@@ -113,14 +112,6 @@ impl AlertId {
             kind: AlertKind::from_name(kind)?,
             name: name.into(),
         })
-    }
-
-    /// The incident in the journal, which has no warnings.
-    pub(crate) fn topic(&self) -> Option<Topic> {
-        Some(Topic::new(
-            IncidentKind::from_name(self.kind.name())?,
-            &self.name,
-        ))
     }
 
     /// The id under which the state machine tracks the alert's target, node or zone.

@@ -13,8 +13,8 @@ use crate::alerts::agenda::SLICE_EVERY;
 use crate::alerts::context::UsableSinks;
 use crate::alerts::pipeline::Pipeline;
 use crate::cluster::keys::alerts::Key;
+use crate::cluster::uplink::Avoided;
 use crate::timing::{CATCH_UP, SPREAD, STARTUP};
-use crate::uplink::Avoided;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Input {

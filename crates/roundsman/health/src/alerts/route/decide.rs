@@ -35,6 +35,7 @@ pub enum Occasion {
     Retry,
     /// The incident has become more severe.
     Worse,
+    /// The sink's `remind` has passed, or the record of the delivery has come from a backup.
     Reminder,
     /// The last message has missed some recipients, and only they get it.
     MissedRecipients,

@@ -3,7 +3,7 @@
 use ownership::Member;
 
 use super::*;
-use crate::uplink::Avoided;
+use crate::cluster::uplink::Avoided;
 
 fn keyed() -> Harness {
     Harness::with(Sink {

@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::alerts::{AlertQuery, Matcher, Quieting, Silence};
-use crate::journal::tests::gap_record;
-use crate::journal::{Ending, Incident, IncidentKind, Selection};
+use crate::incidents::journal::tests::gap_record;
+use crate::incidents::journal::{Ending, Incident, IncidentKind, Selection};
 
 fn new_cluster(hosts: usize, targets: usize) -> TestCluster {
     let mut cluster = TestCluster::new(hosts, targets);

@@ -5,7 +5,7 @@ use store::Store;
 use super::*;
 use crate::alerts::{Plan, Sink};
 use crate::cluster::{ClusterView, pack};
-use crate::journal::{Incident, Selection};
+use crate::incidents::journal::{Incident, Selection};
 
 /// Returns `count` targets named `t0`, `t1` and so on.
 pub(super) fn numbered(count: usize, confirm: u8) -> Vec<Arc<Definition>> {

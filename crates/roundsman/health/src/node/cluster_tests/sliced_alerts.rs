@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::alerts::{Act, DeliveryRecord, Item};
-use crate::journal::Selection;
+use crate::incidents::journal::Selection;
 
 /// Writing their records, one per turn, takes longer than a message waits for a write.
 const TARGETS: usize = 120;

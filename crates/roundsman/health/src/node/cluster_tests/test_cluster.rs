@@ -69,7 +69,7 @@ pub(super) struct Agent {
     pub(super) items: BTreeMap<crate::ItemId, Arc<crate::ApiItem>>,
     /// The body of the responses that this node receives.
     pub(super) excerpt: Option<Arc<str>>,
-    pub(super) journal: crate::journal::Journal,
+    pub(super) journal: crate::incidents::journal::Journal,
     pub(super) replies: Vec<(Request, Answer)>,
     pub(super) restored: Vec<(Origin, Vec<model::Event>)>,
     pub(super) stats: Vec<(Time, Request, Result<OwnerStats, Missing>)>,
@@ -199,7 +199,7 @@ impl TestCluster {
         self.hosts[at].names.clear();
         self.hosts[at].sections.clear();
         self.hosts[at].items.clear();
-        self.hosts[at].journal = crate::journal::Journal::default();
+        self.hosts[at].journal = crate::incidents::journal::Journal::default();
         let seed = at as u64 * 1_000 + self.world.boot_count(host(at)) + 1;
         let others = (0..self.hosts.len()).filter(|other| *other != at && !self.hosts[at].is_seed);
         let seeks = self.hosts[at].joins_by_name;

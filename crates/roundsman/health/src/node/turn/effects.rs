@@ -92,9 +92,11 @@ impl Node {
 
     /// Counts a peer's response to a ping as evidence that the network path to it works.
     fn peer_responded(&mut self, peer: NodeId) {
-        let contact = crate::uplink::Contact::Peer(peer);
+        let contact = crate::cluster::uplink::Contact::Peer(peer);
         let result = model::Connection::Prompt;
-        self.tell_uplink(crate::uplink::Input::Contacted(contact, None, result));
+        self.tell_uplink(crate::cluster::uplink::Input::Contacted(
+            contact, None, result,
+        ));
     }
 
     /// A peer's report lets this node continue the count if it takes the target over.

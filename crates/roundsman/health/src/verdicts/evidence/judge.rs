@@ -1,10 +1,10 @@
-//! Decides how a check's result counts, from the state of its [`Path`](crate::uplink::Path).
+//! Decides how a check's result counts, from the state of its [`Path`](crate::cluster::uplink::Path).
 
 use std::sync::Arc;
 
 use model::{CheckResult, InconclusiveReason, Reason};
 
-use crate::uplink::Proof;
+use crate::cluster::uplink::Proof;
 
 /// Why a check says nothing about its target, whatever a test of its path would show.
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! Drives the [`Uplink`](crate::uplink::Uplink): reports responses to it, requests its tests, and
+//! Drives the [`Uplink`](crate::cluster::uplink::Uplink): reports responses to it, requests its tests, and
 //! contacts its witnesses.
 
 use std::net::IpAddr;
@@ -10,10 +10,10 @@ use model::{Check, CheckResult, Connection, Dial, State};
 
 use super::symptoms::witness_connection;
 use crate::cluster::Section;
+use crate::cluster::uplink::{self, Contact, Path, PathId, Route, Symptom};
 use crate::context::Context;
 use crate::explain::{Consulted, PathReport};
 use crate::timing::{RECHECK, RETRANSMISSION, micros};
-use crate::uplink::{self, Contact, Path, PathId, Route, Symptom};
 use crate::verdicts::cause::Cause;
 use crate::verdicts::{Effect, Verdicts};
 

@@ -6,8 +6,8 @@ use model::outcome::Probed;
 use model::{CheckResult, Connection, InconclusiveReason, PROMPT, Reason};
 
 use super::judge::InconclusiveCause;
+use crate::cluster::uplink::{self, Path, PathId, Symptom};
 use crate::context::Context;
-use crate::uplink::{self, Path, PathId, Symptom};
 use crate::verdicts::Verdicts;
 use crate::verdicts::recovery::outage_elsewhere;
 

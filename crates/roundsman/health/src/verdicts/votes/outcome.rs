@@ -7,12 +7,12 @@ use model::{CheckResult, Reason, State};
 
 use super::rounds::{Decision, VoteRound};
 use super::{is_lone_down, lost_partner, repeat_request};
+use crate::cluster::uplink;
 use crate::cluster::{LogEvent, Vote, Votes};
 use crate::context::Context;
 use crate::defect::Defect;
 use crate::targets::Counters;
 use crate::timing::RETRY_AFTER;
-use crate::uplink;
 use crate::verdicts::yields::YieldReason;
 use crate::verdicts::{Effect, Verdicts, Why};
 

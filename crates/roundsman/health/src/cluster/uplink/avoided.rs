@@ -1,4 +1,4 @@
-//! The sinks that fail the [tests of the network](crate::uplink), and so get no requests from this node.
+//! The sinks that fail the [tests of the network](crate::cluster::uplink), and so get no requests from this node.
 //!
 //! A request to an unreachable sink could hang until the uplink returns, and then deliver outdated alerts.
 
