@@ -1,13 +1,11 @@
 //! Describes what each sink makes of an open alert: whether it is due, waits or is muted, and why.
 
-use agent::handle::NodeHandle;
+use agent::handle::{NodeHandle, NodeRequest};
 use health::Audience;
 use health::alerting::{
     AlertQuery, Decision, Mute, Occasion, Quieting, Silence, Wait, node_as_zone,
 };
 use net::text::rfc3339;
-
-use crate::edits::acknowledgements;
 
 /// The decisions about the open alerts of one target. A visitor gets none, because the search runs on the
 /// event loop, and names sinks and silences.
@@ -17,7 +15,9 @@ pub async fn of_target(handle: &NodeHandle, name: &str, audience: Audience) -> V
     }
     // The rest of an explanation is useful without them, so an overloaded node still responds.
     let query = AlertQuery::Explained(vec![name.into()]);
-    let found = acknowledgements::find(handle, query).await;
+    let found = handle
+        .call(|reply| NodeRequest::OpenAlerts(query, reply))
+        .await;
 
     let mut described = Vec::new();
     for (alert, routes) in found.unwrap_or_default().routes {
