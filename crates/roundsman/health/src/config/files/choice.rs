@@ -97,13 +97,18 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     let is_rolled_out = files
         .iter()
         .all(|file| is_newer(&file) || file.is_same(&most_common));
-    if !(input.edits.iter().any(supports) || is_rolled_out && files.iter().any(supports)) {
+    let is_edited = input.edits.iter().any(supports);
+    if !(is_edited || is_rolled_out && files.iter().any(supports)) {
         return None;
     }
 
     let newest_change = files.iter().filter(is_newer).map(|file| file.since).max()?;
-    let may_come_back =
-        |absent: &Absent| absent.checksums.is_in(manifest) && absent.since > newest_change;
+    // A node that has lost its data stores its old file again, which then looks new.
+    let has_lost = |file: &PartChecksums| !is_newer(&file) && file.is_same(&most_common);
+    let may_be_old = !is_edited && files.iter().any(has_lost);
+    let may_come_back = |absent: &Absent| {
+        absent.checksums.is_in(manifest) && (may_be_old || absent.since > newest_change)
+    };
     (!recently_absent.any(may_come_back)).then_some(most_common)
 }
 
@@ -204,6 +209,21 @@ mod tests {
         );
         assert_eq!(
             chosen(HOUR, &[(2, now - 5)], &[away(now - 60_000)], true),
+            Some(2)
+        );
+    }
+
+    #[test]
+    fn a_node_that_has_lost_its_data_does_not_bring_an_old_file_back_while_the_author_may_return() {
+        let now = MADE + HOUR;
+        let files = [(2, MADE - HOUR), (2, now - 5)];
+        let author = |since: u64| Absent {
+            checksums: file(1, MADE),
+            since,
+        };
+        assert_eq!(chosen(HOUR, &files, &[author(now - 60_000)], true), None);
+        assert_eq!(
+            chosen(HOUR, &files, &[author(now - ABSENCE_GRACE)], true),
             Some(2)
         );
     }
