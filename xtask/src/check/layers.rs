@@ -118,6 +118,7 @@ const ALLOWED: [(&str, &[&str]); 34] = [
             AGENT,
             SERVICE,
             WEB,
+            HISTORY,
             "roundsman-sim",
             "roundsman-sim-protocols",
             HEALTH,
