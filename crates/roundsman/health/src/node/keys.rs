@@ -62,8 +62,8 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
     }
 }
 
-/// Parses the update's ID, and then the notice's. The key's first byte is `I` instead of `i` if the
-/// notice is for named status pages, so that older releases do not show it.
+/// Parses the update's ID, and then the notice's. The stored key begins with `I` instead of `i` if the
+/// notice is for named status pages.
 fn parse_notice_update(rest: &[u8]) -> Option<Kind> {
     let (update_id, notice_id) = rest.split_first_chunk()?;
     let notice_id = std::str::from_utf8(notice_id).ok()?;

@@ -1,7 +1,7 @@
 //! Finds the failing dependency that explains an outage, so that a sink is notified only of the cause.
 //!
 //! If a shop depends on an API, the API on a database, and all three are down, then a notification
-//! about the database covers both the API and the shop. If a sink is not told about the database,
+//! about the database covers both the API and the shop. If a sink is not notified of the database,
 //! for example because of a silence, it gets the alert about the API instead.
 
 use std::collections::{BTreeMap, BTreeSet};

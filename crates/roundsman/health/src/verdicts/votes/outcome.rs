@@ -94,7 +94,7 @@ impl Verdicts {
         if decision == Decision::Outvoted && vote_round.reason.is_timeout() {
             self.voting.record_outvoted_timeout(cx.now);
 
-            // The uplink counts targets, so it is told only of a target's first lost round in a row.
+            // The uplink counts targets, so only a target's first lost round in a row is reported.
             if self.voting.times_outvoted(slot) == 0 {
                 let path = cx.active[slot.index()].path;
                 self.uplink.handle(cx.now, uplink::Input::Outvoted(path));

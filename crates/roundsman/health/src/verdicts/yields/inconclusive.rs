@@ -31,7 +31,7 @@ impl Yields {
     ) -> bool {
         let lasted = self.inconclusive_for(cx.now, slot);
         match inconclusive {
-            // The cause lies in this node's settings or network, so another node may succeed.
+            // The cause is in this node's settings or network, so another node may succeed.
             InconclusiveReason::Unable
             | InconclusiveReason::Denied
             | InconclusiveReason::NameServer
